@@ -965,6 +965,7 @@ variable "restore" {
   type = object({
     generation               = number
     from                     = optional(string)
+    member                   = optional(string)
     store                    = optional(string)
     file                     = optional(string)
     directory                = optional(string)

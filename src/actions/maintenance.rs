@@ -7,7 +7,7 @@ use std::time::Duration;
 use formats::service::render_command;
 use host::messages::FactsRequest;
 use host::messages::service_request::Action as Service;
-use host::{File, HostError, Locked};
+use host::{File, HostError, Locked, Target};
 use planner::Next;
 use planner::maintenance::{Action, Facts, Observed, Phase, Step, Unhealthy, next};
 use planner::name::ClusterName;
@@ -22,11 +22,10 @@ use super::host_state::Journal;
 use super::node_pool::{DrainPolicy, drain, nodes, update_node};
 use super::{control_plane, etcd, load_balancer, split_answers};
 use crate::engine::record::Claim;
-use crate::engine::{Fleet, Run, World};
+use crate::engine::{Fleet, MAINTENANCE_UNIT as UNIT, Run, World};
 
 /// The resource kind in the names of the maintenance lock and journal.
 pub const KIND: &str = "maintenance";
-const UNIT: &str = "ha-maintenance.service";
 /// The end of the command's unit, which keeps package tools from asking a question or interrupting the command.
 ///
 /// `DPKG_FORCE` replaces dpkg's defaults, so it repeats them. needrestart restarts a unit that runs a replaced library, including this
@@ -137,6 +136,12 @@ impl<'a> Maintenance<'a> {
 }
 
 impl RunConfig {
+    /// Returns the hosts that run etcd, an API server or a load balancer.
+    pub fn cluster_hosts(&self) -> impl Iterator<Item = Target> {
+        let balancer = self.balancer.iter().map(|it| &it.2);
+        [&self.etcd.1, &self.session.fleet].into_iter().chain(balancer).flat_map(Fleet::targets)
+    }
+
     /// Lists the units in the order in which they are stopped. On stopping, keepalived hands over the virtual IP, the API server leaves
     /// the load balancers, and etcd transfers leadership.
     fn units(&self) -> Vec<String> {

@@ -1,6 +1,7 @@
 //! The convergence loop, with its deadline, retries and cancellation.
 #![expect(clippy::disallowed_methods, reason = "measures its steps, and keeps a time limit")]
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use host::HostError;
@@ -11,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::last_logged::LastLogged;
-use super::{ApprovedChanges, Backoff, Stopped, World, chain};
+use super::{ApprovedChanges, Backoff, ClusterLock, Stopped, World, chain};
 
 /// Limits and permissions for one run of [`converge`].
 #[derive(Clone, Debug)]
@@ -26,6 +27,8 @@ pub struct Run {
     pub backoff: Backoff,
     /// Maximum number of consecutive retries when a host is unreachable or its response is lost.
     pub retries: u32,
+    /// The cluster's lock, for a run that may stop a service of the cluster. The caller releases it.
+    pub lock: Option<Arc<ClusterLock>>,
 }
 
 /// The outcome of a run, whether or not it finished.
@@ -70,6 +73,7 @@ pub(super) fn log_if_slow(work: &str, began: Instant) {
 ///
 /// # Guarantees
 /// - Each step is chosen from an observation that began after the previous step ended, never from cached state.
+/// - With [`Run::lock`], that observation also began after the run had taken the lock on every reachable host.
 /// - A step whose response was lost is repeated only if a later observation shows that it is still needed.
 /// - The run stops only between steps. It ends with an observation, so that the Terraform state can reflect the hosts. If that
 ///   observation shows the desired state, the run counts as successful.
@@ -147,6 +151,10 @@ impl<O, S: Step> RunState<O, S> {
             let began = Instant::now();
             let observed = self.observe(world, run).await?;
             let next = world.next(observed);
+            // A host loses its lock when it reboots, and a run loses all locks with its connections.
+            if !matches!(next, Next::Done) && self.take_lock(run).await? {
+                continue;
+            }
             match self.waiting_since {
                 None => log_if_slow("observed the hosts", began),
                 Some(_) if matches!(next, Next::Wait(_)) => {}
@@ -191,6 +199,15 @@ impl<O, S: Step> RunState<O, S> {
                 }
                 Err(_) => return Err(timed_out("the hosts to report their state")),
             }
+        }
+    }
+
+    /// Returns true if the run had to take the cluster's lock, so that its last observation is outdated.
+    async fn take_lock(&mut self, run: &Run) -> Result<bool, Stopped> {
+        let Some(lock) = &run.lock else { return Ok(false) };
+        match lock.take(run).await {
+            Err(Stopped::Cancelled { .. }) => Err(self.cancelled()),
+            taken => taken,
         }
     }
 
@@ -263,18 +280,25 @@ fn timed_out(waiting_for: &str) -> Stopped {
     Stopped::TimedOut { waiting_for: waiting_for.to_owned() }
 }
 
-enum Paused {
+pub(super) enum Paused {
     Over,
     Cancelled,
     TimedOut,
 }
 
 impl Run {
+    /// Releases the cluster's lock, if the run holds it.
+    pub async fn release_lock(&self) {
+        if let Some(lock) = &self.lock {
+            lock.release().await;
+        }
+    }
+
     async fn pause(&self, attempts: u32) -> Paused {
         self.sleep(self.backoff.pause(attempts)).await
     }
 
-    async fn sleep(&self, delay: Duration) -> Paused {
+    pub(super) async fn sleep(&self, delay: Duration) -> Paused {
         let until = Instant::now() + delay;
         select! {
             biased;

@@ -95,6 +95,11 @@ impl Fleet {
         self.members.keys().map(String::as_str)
     }
 
+    /// Returns the connection settings of the hosts, in the order of their keys.
+    pub fn targets(&self) -> impl Iterator<Item = Target> {
+        self.members.values().map(|it| it.lease.target().clone())
+    }
+
     /// Returns true if the host is a directory of this machine.
     pub fn is_local(&self, key: &str) -> bool {
         let transport = self.members.get(key).map(|it| &it.lease.target().transport);

@@ -6,6 +6,7 @@
 
 mod approved;
 mod backoff;
+mod cluster_lock;
 mod converge;
 mod failures;
 mod fleet;
@@ -25,6 +26,7 @@ mod tests;
 
 pub use self::approved::ApprovedChanges;
 pub use self::backoff::Backoff;
+pub use self::cluster_lock::{Attempt, CLUSTER_LOCK, ClusterLock, MAINTENANCE_UNIT};
 pub use self::converge::{Converged, Performed, Run, converge};
 pub use self::failures::{Failures, all_unusable, causes, unusable};
 pub use self::fleet::{Answers, Fleet, chain, most_severe};

@@ -23,6 +23,7 @@ pub(super) fn run_with(limit: Duration, retries: u32) -> Run {
         approved,
         backoff: Backoff::seeded(1),
         retries,
+        lock: None,
     }
 }
 

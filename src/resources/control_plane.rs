@@ -19,6 +19,7 @@ mod recovery;
 mod refresh;
 #[cfg(test)]
 mod removal;
+mod replacement;
 mod rotations;
 mod serving;
 mod shared_ca;

@@ -1,5 +1,6 @@
 //! `ha_etcd_cluster`: an etcd cluster on existing hosts.
 
+mod consistency;
 mod defragmentation;
 mod degraded;
 #[cfg(test)]
@@ -28,6 +29,7 @@ use planner::etcd::{Cluster, Refusal, Settings};
 use planner::pki::transition::CaStatuses;
 use serde::{Deserialize, Serialize};
 
+use self::consistency::Consistency;
 use self::membership::Listed;
 use self::model::{EtcdClusterModel, keys, members};
 use crate::actions::etcd::{Access, HostLayout, HostObservation, RunConfig, ca_statuses};
@@ -53,6 +55,9 @@ pub(crate) struct PrivateState {
     #[serde(default)]
     #[serde(rename = "ill")]
     degraded: degraded::Found,
+    /// The CORRUPT alarm, and the members that disagreed without a majority.
+    #[serde(default, skip_serializing_if = "Consistency::is_fine")]
+    consistency: Consistency,
     /// True if the cluster had a quorum at the last refresh.
     #[serde(default)]
     has_quorum: bool,
@@ -122,6 +127,7 @@ pub(crate) fn remember(
 ) {
     if let Some(cluster) = cluster {
         private.listed = Listed::found(cluster, observations, &keys(state));
+        private.consistency.update(cluster);
     }
     // What never was a member has lost no data.
     let listed = &private.listed;
@@ -129,7 +135,7 @@ pub(crate) fn remember(
     private.degraded = degraded::found(
         &private.degraded,
         observations,
-        (&degraded::corrupt(cluster), damaged),
+        (degraded::corrupt(cluster).as_ref(), damaged),
         is_member,
     );
     if !observations.is_empty() {

@@ -40,8 +40,8 @@ model! {
         name: Value<String> = optional(),
         /// The verified snapshots, oldest first.
         snapshots: Value<Vec<EtcdSnapshotModel>> = computed(),
-        /// Name of the newest verified snapshot, or null if there is none. With `cluster`, snapshots of another cluster with the same
-        /// name are ignored.
+        /// Name of the newest verified snapshot, or null if there is none. Snapshots that were taken under a CORRUPT alarm are ignored.
+        /// With `cluster`, so are snapshots of another cluster with the same name.
         newest_verified: Value<String> = computed(),
         /// Files that are not verified snapshots, each with the reason.
         unverified: Value<Vec<String>> = computed(),
@@ -186,7 +186,7 @@ fn fleet(model: &EtcdSnapshotsModel, client: &Client) -> Result<(String, Fleet),
 fn update_state(model: &mut EtcdSnapshotsModel, found: Stored) {
     let own = model.cluster.known().and_then(|it| it.id.known());
     let is_own = |it: &Manifest| own.is_none_or(|own| it.cluster_resource == *own);
-    let newest = found.snapshots.iter().rev().find(|it| is_own(&it.1));
+    let newest = found.snapshots.iter().rev().find(|it| is_own(&it.1) && !it.1.corrupt_alarm);
     model.newest_verified = newest.map(|it| it.1.name.clone()).into();
     let unverified = found.unverified.into_iter();
     let unverified = unverified.map(|(name, (key, why))| format!("{key}: {name}: {why}"));

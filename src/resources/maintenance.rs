@@ -17,7 +17,7 @@ use super::load_balancer_status;
 use super::node_pool::{DrainModel, NodeHostModel};
 use crate::actions::maintenance::{KIND, Maintenance, RunConfig};
 use crate::actions::random_id;
-use crate::engine::{ApprovedChanges, Fleet, converge};
+use crate::engine::{ApprovedChanges, ClusterLock, Fleet, Run, converge};
 use crate::provider::{Client, Ha, Unresolved};
 use crate::shared::control_plane_access::{ControlPlaneAccessModel, session};
 use crate::shared::etcd_access::{self, EtcdAccessModel};
@@ -227,18 +227,21 @@ async fn maintain(
     context: &Context,
 ) -> Result<(), Diagnostic> {
     let (config, mut fleet) = prepare_run(client, model).map_err(Unresolved::into_error)?;
-    let run = run(context, ApprovedChanges::default());
-    fleet
-        .lock(&BTreeSet::new(), run.by)
-        .await
-        .map_err(|it| unfinished(&it, &UnusableHosts::new(), &[]))?;
-    let failures = fleet.failures().clone();
-    let mut world = Maintenance::new(&mut fleet, config, &run);
-    let result = match converge(&mut world, &run).await.stopped {
-        Some(stopped) => Err(unfinished(&stopped, &failures.all(), &world.resume_services().await)),
-        None => Ok(()),
-    };
+    let lock = ClusterLock::new(Arc::clone(&client.hosts), config.cluster_hosts());
+    let lock = Arc::new(lock.for_maintenance());
+    let run = Run { lock: Some(Arc::clone(&lock)), ..run(context, ApprovedChanges::default()) };
+    let result = async {
+        let not_begun = |stopped| unfinished(&stopped, &UnusableHosts::new(), &[]);
+        fleet.lock(&BTreeSet::new(), run.by).await.map_err(not_begun)?;
+        lock.take(&run).await.map_err(not_begun)?;
+        let failures = fleet.failures().clone();
+        let mut world = Maintenance::new(&mut fleet, config, &run);
+        let Some(stopped) = converge(&mut world, &run).await.stopped else { return Ok(()) };
+        Err(unfinished(&stopped, &failures.all(), &world.resume_services().await))
+    }
+    .await;
     fleet.release().await;
+    lock.release().await;
     result
 }
 

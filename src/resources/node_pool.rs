@@ -4,13 +4,14 @@ mod checks;
 #[cfg(test)]
 mod fault_injection;
 mod model;
+mod other_pools;
 mod runtime;
 mod spec;
 mod step_plan;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use planner::Kind;
 use planner::artifacts::Project;
@@ -18,13 +19,15 @@ use planner::health::Unusable;
 use planner::name::Name;
 use planner::node_pool::{Files, Health, HostSettings, Observed, Refusal};
 use serde::{Deserialize, Serialize};
-use tfplugin::api::Planning;
+use tfplugin::api::{Context, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 pub(crate) use self::model::{DrainModel, NodeHostModel};
 use self::model::{NodePoolModel, nodes};
+#[cfg(test)]
+pub(crate) use self::other_pools::tests::sample as other_pool_error;
 use crate::actions::OwnedResource;
 use crate::actions::health::Layer;
 use crate::actions::node_pool::{HostObservation, KIND, Pool, RunConfig, read};
@@ -57,6 +60,9 @@ pub(crate) struct PrivateState {
     pins: HostKeyPins,
     /// The repair that each node needs according to the last refresh. Used to predict the steps of a plan.
     needs: BTreeMap<String, Need>,
+    /// The names that unfinished updates were to give the pool. Some of its Kubernetes objects may already have one of them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    begun_names: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,6 +160,14 @@ impl HostResource for NodePool {
         errors
     }
 
+    async fn preview(
+        client: &Client,
+        change: &Planning<OnHosts<Self>>,
+        context: &Context,
+    ) -> Diagnostics {
+        Box::pin(other_pools::check(client, change, context)).await
+    }
+
     fn health_layer(_: &Client, state: &NodePoolModel) -> Option<Layer> {
         state.name.known().cloned().map(Layer::NodePool)
     }
@@ -226,8 +240,11 @@ impl HostResource for NodePool {
             !wanted.id.is_known(),
             applied(wanted),
         );
+        let mut former_names = private.begun_names.clone();
+        former_names.extend(prior.map(|it| it.name.or_default()));
+        former_names.remove(&own.claim.name);
         Ok(RunInputs {
-            run_config: spec::run_config(client, wanted, own)?,
+            run_config: spec::run_config(client, wanted, own, former_names)?,
             layouts,
             targets,
             locations,
@@ -298,6 +315,13 @@ impl HostResource for NodePool {
             .pins
             .retain(states.iter().flat_map(|it| nodes(it)).filter_map(|it| it.1.host.known()));
         private.needs.clear();
+        match states {
+            [saved, planned] if saved.name != planned.name => {
+                private.begun_names.insert(planned.name.or_default());
+            }
+            [_] => private.begun_names.clear(),
+            _ => {}
+        }
         private
     }
 

@@ -19,6 +19,7 @@ pub(crate) fn run(context: &Context, approved: ApprovedChanges) -> Run {
         approved,
         backoff: Backoff::seeded(u64::from(std::process::id())),
         retries: RETRIES,
+        lock: None,
     }
 }
 

@@ -20,7 +20,7 @@ use super::host_resource::instances::reused_locations;
 use super::hosts::HostConfig;
 use super::unusable_hosts::{UnusableHosts, with_causes};
 use crate::actions::{OwnedResource, former_key, record_name};
-use crate::engine::{Converged, Fleet, Run, Stopped, unusable};
+use crate::engine::{Attempt, Converged, Fleet, Run, Stopped, unusable};
 use crate::provider::{Client, Unresolved};
 
 /// Timeout for writing state-only changes to the records on the hosts. It is short because nothing depends on the write.
@@ -188,6 +188,9 @@ pub(crate) fn fleet(
 }
 
 /// Creates the fleet of a resource and locks its hosts. Waits for the hosts in `awaited` to boot, up to the longest `boot_wait`.
+///
+/// Also takes [`Run::lock`], which the caller must release even after an error. The hosts are unlocked while the run waits for that
+/// lock, because its holder may need them: a restore of etcd locks the hosts of the control plane.
 pub(crate) async fn locked(
     client: &Client,
     targets: BTreeMap<String, Target>,
@@ -196,10 +199,19 @@ pub(crate) async fn locked(
     run: &Run,
 ) -> Result<Fleet, Stopped> {
     let boot_wait = targets.values().map(Target::boot_wait).max().unwrap_or_default();
-    let by = run.by.min(Instant::now() + boot_wait);
-    let mut fleet = fleet(client, targets, own);
-    fleet.lock(awaited, by).await?;
-    Ok(fleet)
+    let lock_hosts = async || {
+        let mut fleet = fleet(client, targets.clone(), own);
+        fleet.lock(awaited, run.by.min(Instant::now() + boot_wait)).await?;
+        Ok(fleet)
+    };
+    let mut fleet = lock_hosts().await?;
+    let Some(lock) = &run.lock else { return Ok(fleet) };
+    if !matches!(lock.attempt().await, Attempt::Busy(_)) {
+        return Ok(fleet);
+    }
+    fleet.release().await;
+    lock.take(run).await?;
+    lock_hosts().await
 }
 
 /// Waits for the hosts in `keys`, whose machines were replaced, to boot. A run would skip an unreachable host as dead, and the state

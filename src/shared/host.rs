@@ -27,8 +27,9 @@ model! {
         /// SSH public key of the host, such as `ssh-ed25519 AAAA…`. It takes precedence over `known_hosts` files and over a previously
         /// pinned key. Set it to accept the new key of a reinstalled machine.
         host_key: Value<String> = optional().check(checks::host_key()).records_change(),
-        /// ID of the machine, such as `aws_instance.a.id`. A change announces that the machine was replaced, even at the same address.
-        /// A plan refuses to replace more machines at once than the cluster survives. Setting or removing the ID replaces nothing.
+        /// ID of the machine, such as `aws_instance.a.id`. If the ID changes or the entry is removed, the machine and its disks are
+        /// assumed to be gone before the provider runs, and a plan is refused unless the cluster survives that. Setting or removing only
+        /// the ID replaces nothing.
         instance_id: Value<String> = optional().check(not_empty()).changes(
             "the apply waits for the new machine, forgets the pinned host key, and sets up whatever is missing on the host"
         ),

@@ -111,7 +111,7 @@ fn put(claim: &Claim, path: &[u8], content: &[u8]) -> PutRequest {
 }
 
 fn read(path: &[u8]) -> ReadRequest {
-    ReadRequest { path: path.to_vec().into(), limit: 0 }
+    ReadRequest { path: path.to_vec().into(), limit: 0, head: false }
 }
 
 fn root() -> TempDir {

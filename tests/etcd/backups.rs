@@ -24,7 +24,7 @@ pub(crate) const ABC: [&str; 3] = ["a", "b", "c"];
 const WAIT_TIMEOUT: Duration = Duration::from_secs(200);
 
 /// Configures a cluster of three members and its backup. `more` holds further arguments of the backup.
-fn spec(on: &Local, schedule: &str, more: &str) {
+pub(crate) fn spec(on: &Local, schedule: &str, more: &str) {
     let member = |it: &&str| on.element(it, on.address(it));
     let members: String = ABC.iter().map(member).collect();
     on.config(&format!(
@@ -39,7 +39,7 @@ fn spec(on: &Local, schedule: &str, more: &str) {
 }
 
 /// Returns the manifests on all hosts, oldest first, each with the path of its data file.
-fn manifests(on: &Local) -> Vec<(Value, PathBuf)> {
+pub(crate) fn manifests(on: &Local) -> Vec<(Value, PathBuf)> {
     let mut found = Vec::new();
     for node in NODES {
         let Ok(dir) = fs::read_dir(on.root(node).join("srv/etcd")) else { continue };

@@ -4,6 +4,8 @@
 //! variable CI is set.
 
 mod backups;
+mod clocks;
+mod corruption;
 mod defragmentation;
 mod drills;
 mod encrypted_snapshots;

@@ -1,12 +1,8 @@
-//! Tests of members with missing or corrupt data, and of lost hosts.
+//! Tests of members with missing data, and of lost hosts.
 
 use std::fs;
-use std::os::unix::fs::FileExt as _;
-use std::path::Path;
 
-use harness::engine::Engine;
 use harness::local_etcd::Local;
-use harness::processes::until;
 use rustix::process::{Signal, kill_process};
 
 use crate::support::engines::for_each_engine_with_etcd;
@@ -25,12 +21,12 @@ pub(crate) fn end(on: &Local, node: &str) {
     }
 }
 
-fn holds_the_fruit(on: &Local, node: &str) {
+pub(crate) fn holds_the_fruit(on: &Local, node: &str) {
     assert_eq!(on.etcdctl(node, &["get", "fruit", "--print-value-only"]), "apple", "{node}");
 }
 
 /// Returns the member ID of a node. A replaced member gets a new ID.
-fn id(on: &Local, node: &str) -> String {
+pub(crate) fn id(on: &Local, node: &str) -> String {
     let list = on.etcdctl("a", &["member", "list"]);
     let line = list.lines().find(|it| it.contains(&format!(", {node}, "))).unwrap();
     line.split(',').next().unwrap().to_owned()
@@ -84,50 +80,6 @@ fn replaces_member_without_data(on: &Local) {
     }
     on.plan().prints("the data of b, c is missing, and too few members remain for a quorum");
     on.destroy();
-}
-
-/// Simulates silent disk corruption, which only etcd's comparison of the members' hashes detects.
-#[test]
-fn replaces_member_with_other_data() {
-    let Some(on) = &Local::new(Engine::Tofu) else { return };
-    let rest = "deletion_protection = false\n  extra_args = [\"--corrupt-check-time=1s\"]";
-    on.spec(&ABC, rest);
-    on.apply_until_clean();
-    on.etcdctl("a", &["put", "fruit", "apple"]);
-    // Corrupt a follower, because the leader uses its own hash as the reference.
-    let victim = ["b", "c"].into_iter().find(|it| !is_leader(on, it)).unwrap();
-    let before = id(on, victim);
-    let data = on.root(victim).join("var/lib/etcd/prod/member/snap/db");
-    until("the value is on its disk", || (0 < corrupt(&data, b"apple", b"grape")).then_some(()));
-    until("etcd notices it", || {
-        on.etcdctl("a", &["alarm", "list"]).contains("CORRUPT").then_some(())
-    });
-
-    on.plan()
-        .prints(&format!("{victim}: the member's data differs from the other members' data"))
-        .prints(&format!("remove {victim} from the cluster"))
-        .prints(&format!("promote learner {victim} to voting member"));
-    on.apply_until_clean();
-    holds_the_fruit(on, victim);
-    assert_ne!(id(on, victim), before);
-    assert_eq!(on.etcdctl("a", &["alarm", "list"]), "");
-    on.etcdctl(victim, &["put", "fruit", "pear"]);
-    on.destroy();
-}
-
-fn is_leader(on: &Local, node: &str) -> bool {
-    let status = on.etcdctl(node, &["endpoint", "status", "-w", "json"]);
-    let status: serde_json::Value = serde_json::from_str(&status).unwrap();
-    let status = &status[0]["Status"];
-    status["leader"] == status["header"]["member_id"]
-}
-
-/// Overwrites each occurrence of `what` in place, so that a process that has mapped the file sees the change. Returns their number.
-fn corrupt(file: &Path, what: &[u8], instead: &[u8]) -> usize {
-    let content = fs::read(file).unwrap();
-    let locations = content.windows(what.len()).enumerate().filter(|(_, it)| *it == what);
-    let opened = fs::File::options().write(true).open(file).unwrap();
-    locations.map(|(at, _)| opened.write_all_at(instead, at.try_into().unwrap()).unwrap()).count()
 }
 
 fn leaves_lost_hosts_behind(on: &Local) {

@@ -166,6 +166,7 @@ impl Local {
             },
             own,
             known: None,
+            previous: None,
             clients_trust_new_ca: false,
             generation: 0,
             last: BTreeMap::new(),
@@ -417,6 +418,7 @@ fn run(may_destroy: bool) -> Run {
         approved,
         backoff: Backoff::seeded(1),
         retries: 3,
+        lock: None,
     }
 }
 

@@ -1,25 +1,20 @@
 //! The module inside a configuration that also creates its machines and installs Helm releases.
-//!
-//! Each machine is a `terraform_data` whose provisioners ask a thread of the test to wipe and start a lab host. As in a cloud, the
-//! resource is complete before the machine has booted.
+
+mod destroyed;
+mod provisioners;
 
 use std::fs;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::Duration;
 
 use harness::engine::Engine;
 use harness::lab::cluster::{Cluster, VERSION as ETCD};
 use harness::lab::control_plane::VERSION;
 use harness::paths;
 
+use self::provisioners::{MACHINES, with_machines};
 use crate::etcd::client::Client;
 use crate::nodes;
 
 const ALL: [usize; 3] = [0, 1, 2];
-/// The machine that loses its power when it is deleted. The others close their connections, as in an orderly shutdown.
-const WITHOUT_SHUTDOWN: usize = 2;
-
 /// The inputs of the configuration.
 #[derive(Clone, Copy)]
 struct Inputs {
@@ -33,24 +28,6 @@ struct Inputs {
     /// The value in the release's `ConfigMap`.
     greeting: &'static str,
 }
-
-const MACHINES: &str = r#"
-resource "terraform_data" "machine" {
-  for_each = local.machines
-
-  input            = each.value.address
-  triggers_replace = each.value.image
-
-  provisioner "local-exec" {
-    command = "touch create-${self.input}; timeout 60 sh -c 'while [ -e create-${self.input} ]; do sleep 0.1; done'"
-  }
-
-  provisioner "local-exec" {
-    when    = destroy
-    command = "touch delete-${self.input}; timeout 60 sh -c 'while [ -e delete-${self.input} ]; do sleep 0.1; done'"
-  }
-}
-"#;
 
 const RELEASE: &str = r#"
 ephemeral "ha_kubeconfig" "helm" {
@@ -81,17 +58,13 @@ metadata: { name: greeting }
 data: { greeting: {{ .Values.greeting }} }
 ";
 
-/// Writes the chart and the provider block. The `known_hosts` file stays empty, because no key exists before its machine.
+/// Writes the chart.
 fn prepare(on: &Cluster) {
     let at = &on.at;
     fs::create_dir_all(at.path("chart/templates")).unwrap();
     fs::write(at.path("chart/Chart.yaml"), "apiVersion: v2\nname: greeting\nversion: 1.0.0\n")
         .unwrap();
     fs::write(at.path("chart/templates/greeting.yaml"), CONFIG_MAP).unwrap();
-    fs::write(at.path("known_hosts"), "").unwrap();
-    let block = fs::read_to_string(at.path("provider.tf")).unwrap();
-    let of_lab = format!("\"{}\"", on.lab.known_hosts().display());
-    at.provider(&block.replace(&of_lab, "\"known_hosts\"\n    host_key_policy = \"accept-new\""));
 }
 
 fn configure(on: &Cluster, inputs: Inputs) {
@@ -141,41 +114,6 @@ resource "helm_release" "flannel" {{
 }}
 "#
     ));
-}
-
-/// Performs the provisioners' requests until `is_ended` is set.
-fn serve_machines(on: &Cluster, is_ended: &AtomicBool) {
-    let lab = &on.lab;
-    while !is_ended.load(Ordering::Relaxed) {
-        for host in ALL {
-            let request = |verb: &str| on.at.path(&format!("{verb}-{}", lab.address(host)));
-            if request("delete").exists() {
-                if host == WITHOUT_SHUTDOWN {
-                    lab.cut_power(host);
-                } else {
-                    lab.hosts[host].kill();
-                }
-                fs::remove_file(request("delete")).unwrap();
-            }
-            if request("create").exists() {
-                lab.hosts[host].wipe();
-                lab.hosts[host].build(&lab.layout).unwrap();
-                lab.write_known_hosts();
-                lab.hosts[host].start(&lab.layout);
-                fs::remove_file(request("create")).unwrap();
-            }
-        }
-        thread::sleep(Duration::from_millis(100));
-    }
-}
-
-/// Sets the flag when dropped, so that a failed assertion also ends the thread that serves the machines.
-struct EndOnDrop<'a>(&'a AtomicBool);
-
-impl Drop for EndOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 /// Applies a saved plan as a pipeline does, and asserts that the next plan is empty and that the release is up to date.
@@ -237,15 +175,7 @@ fn manages_its_machines(engine: Engine, has_nodes: bool) {
     let on = env.control_plane.on;
     on.at.overrides(&paths::built());
     prepare(&on);
-    for host in ALL {
-        on.lab.cut_power(host);
-    }
-    let is_ended = AtomicBool::new(false);
-    thread::scope(|scope| {
-        scope.spawn(|| serve_machines(&on, &is_ended));
-        let _end = EndOnDrop(&is_ended);
-        replace_and_rotate(&on, has_nodes);
-    });
+    with_machines(&on, || replace_and_rotate(&on, has_nodes));
 }
 
 #[test]

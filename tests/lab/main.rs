@@ -16,6 +16,7 @@ mod agents;
 mod running_apply;
 
 mod cis;
+mod concurrent_applies;
 mod control_plane;
 mod control_plane_faults;
 mod control_plane_restores;

@@ -14,3 +14,4 @@ pub mod recovery;
 pub mod renewal;
 pub mod service;
 pub mod text;
+pub mod wal;

@@ -175,7 +175,16 @@ impl Host {
     /// # Errors
     /// Fails if the file is too large, is not a regular file, or cannot be read.
     pub async fn read(&self, path: &str, limit: u64) -> Result<ReadReply, HostError> {
-        let request = ReadRequest { path: path.to_owned().into(), limit };
+        let request = ReadRequest { path: path.to_owned().into(), limit, head: false };
+        self.call(format!("read {path}"), async |mut it| it.read(request).await).await
+    }
+
+    /// Reads at most `limit` bytes from the beginning of a file of any size.
+    ///
+    /// # Errors
+    /// Fails if the connection fails or the file cannot be read.
+    pub async fn read_head(&self, path: &str, limit: u64) -> Result<ReadReply, HostError> {
+        let request = ReadRequest { path: path.to_owned().into(), limit, head: true };
         self.call(format!("read {path}"), async |mut it| it.read(request).await).await
     }
 

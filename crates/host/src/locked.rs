@@ -69,6 +69,20 @@ impl Host {
         }
     }
 
+    /// Acquires a lock for a new run without waiting, or returns the run that holds it.
+    ///
+    /// # Errors
+    /// Fails if the connection fails or the agent cannot write the lock.
+    pub async fn try_lock(&self, name: &str) -> Result<Result<Locked, Holder>, HostError> {
+        match self.ask_lock(name, 0).await? {
+            Asked::Held(locked) => Ok(Ok(locked)),
+            Asked::Taken(holder) => Ok(Err(holder)),
+            Asked::Outdated(_) => {
+                Err(self.lock_error(name, "the agent refused a new run".to_owned()))
+            }
+        }
+    }
+
     pub(super) async fn ask_lock(&self, name: &str, generation: u64) -> Result<Asked, HostError> {
         let request = LockRequest { name: name.to_owned(), generation };
         let call = format!("lock {name}");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use formats::backup::{Manifest, ObjectStore, Selection};
+use formats::backup::{Manifest, ObjectStore, Selection, UnixSeconds};
 use host::messages::{self, Backup};
 use planner::health::Unusable;
 
@@ -43,6 +43,28 @@ impl Stored {
             }
         }
         self.snapshots.sort_by_key(|(key, it)| (it.covers(), it.taken, it.revision, key.clone()));
+        order_by_revision(&mut self.snapshots);
+    }
+}
+
+/// Corrects the order of snapshots that are sorted by time, because a host's clock may have been wrong.
+///
+/// The revisions of an etcd cluster only grow. A restore begins a new cluster ID, whose revisions may be lower than earlier ones, so
+/// the IDs of one resource are ordered by the median of their times. Each resource keeps its positions in the list.
+fn order_by_revision(snapshots: &mut [(String, Manifest)]) {
+    let mut resources = BTreeMap::<String, Vec<usize>>::new();
+    let mut times = BTreeMap::<String, Vec<UnixSeconds>>::new();
+    for (position, (_, it)) in snapshots.iter().enumerate() {
+        resources.entry(it.cluster_resource.clone()).or_default().push(position);
+        times.entry(it.cluster_id.clone()).or_default().push(it.covers());
+    }
+    let median = |id: &String| times[id][(times[id].len() - 1) / 2];
+    for positions in resources.into_values() {
+        let mut own: Vec<_> = positions.iter().map(|it| snapshots[*it].clone()).collect();
+        own.sort_by_key(|(_, it)| (median(&it.cluster_id), it.cluster_id.clone(), it.revision));
+        for (position, snapshot) in positions.into_iter().zip(own) {
+            snapshots[position] = snapshot;
+        }
     }
 }
 
@@ -84,4 +106,31 @@ pub(in crate::actions) fn message(store: &ObjectStore) -> messages::ObjectStore 
     let keys = store.keys.as_ref().and_then(|it| it.print().ok()).unwrap_or_default();
     let bucket = store.bucket.print().unwrap_or_default();
     messages::ObjectStore { bucket: bucket.into(), keys: keys.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the names in the order of the listing. Each snapshot has a name, a cluster ID, a revision and a time.
+    fn order(all: &[(&str, &str, u64, UnixSeconds)]) -> String {
+        let backup = |&(name, id, revision, taken): &(&str, &str, u64, UnixSeconds)| {
+            let (name, cluster_id) = (name.to_owned(), id.to_owned());
+            let manifest =
+                Manifest { name: name.clone(), cluster_id, revision, taken, ..Manifest::empty() };
+            Backup { name, manifest: manifest.print().unwrap().into(), ..Backup::default() }
+        };
+        let mut stored = Stored::default();
+        stored.add("a", all.iter().map(backup).collect());
+        stored.snapshots.into_iter().map(|it| it.1.name).collect()
+    }
+
+    #[test]
+    fn orders_by_data_despite_wrong_clock() {
+        let (a, ahead) = (("a", "1", 5, 100), ("b", "1", 6, 9000));
+        assert_eq!(order(&[a, ahead, ("c", "1", 7, 300)]), "abc");
+        assert_eq!(order(&[a, ("b", "1", 6, 1)]), "ab");
+        // After a restore, even with a lower revision.
+        assert_eq!(order(&[a, ahead, ("c", "0", 2, 300)]), "abc");
+    }
 }

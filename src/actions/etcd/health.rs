@@ -65,15 +65,25 @@ pub async fn query_cluster(fleet: &Fleet, access: &Access) -> Option<Cluster> {
     Some(cluster(&list, &alarms))
 }
 
-/// Finds the members with damaged data. Each comes with the refusal that an apply would give instead of rebuilding it, if any.
-pub async fn find_damaged_members(
+/// The result of checking the members' data.
+#[derive(Debug, Default)]
+pub struct DataCheck {
+    /// The cluster with the status and the hashes of its members. `None` if the data was not checked, or there is no quorum.
+    pub cluster: Option<Cluster>,
+    /// The members with damaged data. Each comes with the refusal that an apply would give instead of rebuilding it, if any.
+    pub damaged: BTreeMap<String, Option<Refusal>>,
+}
+
+/// Compares the members' data if `is_suspect` is true or a member is damaged. Contacts no host otherwise.
+pub async fn check_data(
     fleet: &Fleet,
     access: &Access,
     layouts: &BTreeMap<String, HostLayout>,
     observations: &BTreeMap<String, HostObservation>,
-) -> BTreeMap<String, Option<Refusal>> {
-    if !observations.values().any(HostObservation::shows_damage) {
-        return BTreeMap::new();
+    is_suspect: bool,
+) -> DataCheck {
+    if !is_suspect && !observations.values().any(HostObservation::shows_damage) {
+        return DataCheck::default();
     }
     let credentials = credentials(fleet, access).await;
     let credentials = credentials.as_ref();
@@ -90,7 +100,7 @@ pub async fn find_damaged_members(
     let judge = |(key, it): (&String, &HostObservation)| {
         Some((key.clone(), refuse_rebuild(&layouts.get(key)?.name, &it.facts, cluster.as_ref())))
     };
-    damaged.filter_map(judge).collect()
+    DataCheck { damaged: damaged.filter_map(judge).collect(), cluster }
 }
 
 /// Lists the health issues that an apply does not repair automatically.

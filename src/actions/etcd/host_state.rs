@@ -103,8 +103,8 @@ impl HostState {
         self.token.clone().map(Token)
     }
 
-    /// Returns the cluster and member IDs of the data on the host. Data that the journal does not mention gets the IDs 0, which marks it
-    /// as foreign.
+    /// Returns the cluster and member IDs of the data on the host. Data whose IDs are unknown gets the IDs 0, which marks it as
+    /// foreign.
     pub(super) fn data(&self) -> Data {
         let [cluster, member] = [self.cluster, self.member].map(Option::unwrap_or_default);
         Data { cluster: ClusterId(cluster), member: MemberId(member) }

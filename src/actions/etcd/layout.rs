@@ -23,9 +23,9 @@ pub(super) const USER: &str = "etcd";
 const INITIAL: &str = "ETCD_INITIAL_CLUSTER";
 /// The subdirectory of `wal_dir` that holds the WAL. etcd creates the WAL directory under a temporary name and renames it, so it must
 /// own the parent directory, and the WAL directory cannot be a mount point (`Create` in server/storage/wal/wal.go).
-const LOG: &str = "wal";
+pub(super) const LOG: &str = "wal";
 /// The extension of WAL files.
-const SEGMENT: &str = ".wal";
+pub(super) const SEGMENT: &str = ".wal";
 /// etcd gives its clients 9 s to finish, then waits indefinitely for a watch whose client has lost power (`stopServers` in
 /// server/embed/etcd.go). The timeout is not part of the stamp, because systemd applies a new value without a restart.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);

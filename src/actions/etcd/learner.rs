@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::EtcdCluster;
 use super::members::ask_through;
+use super::space::database_directory;
 
 /// Maximum wait. After it, the learner is about to propose again by itself, or is still receiving a large snapshot.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -42,6 +43,18 @@ impl EtcdCluster<'_> {
             if is_stalled(serving, caught_up).await {
                 tracing::info!(host = %host.name(), "restarting the learner: it has caught up, but would not serve for several seconds");
                 host.service(Action::Restart, &unit).await?;
+            }
+            Ok(())
+        });
+        done.await.map(drop)
+    }
+
+    /// Deletes the incomplete databases that a removed learner has received. etcd leaves one for each transfer that a restart interrupts.
+    pub(super) async fn remove_partial_transfers(&mut self, key: &str) -> Result<(), HostError> {
+        let directory = database_directory(&self.layouts[key]);
+        let done = self.fleet.one(key, async |_, host| {
+            for name in host.names(&directory).await?.iter().filter(|it| it.starts_with("tmp")) {
+                host.remove(&format!("{directory}/{name}"), false).await?;
             }
             Ok(())
         });

@@ -1,17 +1,17 @@
 //! Queries to the etcd members, each through the agent on its own host.
-#![expect(clippy::disallowed_methods, reason = "measures how long members have not served")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use clients::etcd::{AlarmMember, AlarmType, Api, CallError, Credentials, Members};
-use futures_util::future::join_all;
 use host::{Host, HostError, HostName};
 use planner::etcd::{Alarm, Cluster, ClusterId, Hashes, Member, MemberId, PeerUrl, Status, Unit};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::connections::{Connections, Serving};
+use super::hashes::Agreement;
+use super::progress::{Deadlines, Work};
 use super::{EtcdCluster, is_alive};
 use crate::actions::signing::ClientKey;
 use crate::engine::chain;
@@ -21,8 +21,6 @@ const TOO_EARLY: [&str; 2] = [
     "etcdserver: unhealthy cluster",
     "etcdserver: can only promote a learner member which is in sync with leader",
 ];
-/// A member whose unit is active but that has not served for this long counts as stuck.
-const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// Timeout for each request of an observation. A member without a quorum exceeds it, and counts as not serving.
 const OBSERVATION_LIMIT: Duration = Duration::from_secs(3);
 /// Lifetime of the provider's client certificate. It is longer than any run.
@@ -35,10 +33,7 @@ pub(super) struct Round {
     answers: BTreeMap<String, Answer>,
     list: Option<Members>,
     alarms: Vec<AlarmMember>,
-    /// The time at which each member was first seen not serving, since it last served or this run started it. A new process does not
-    /// reset the time: a member in a crash loop is as unavailable as one that hangs.
-    since: BTreeMap<String, Instant>,
-    stuck: BTreeSet<String>,
+    deadlines: Deadlines,
     connections: Connections,
     /// The members that this run has removed. They are not queried, because a query could hang until their processes have exited.
     pub(super) removed: BTreeSet<MemberId>,
@@ -47,14 +42,15 @@ pub(super) struct Round {
     /// The members that this run has started.
     started: BTreeSet<String>,
     hashes: Hashes,
+    agreement: Agreement,
 }
 
 /// The connection to a member that answered, and the state that the member reported.
 #[derive(Debug)]
 pub(super) struct Answer {
-    api: Api,
+    pub(super) api: Api,
     pub(super) id: u64,
-    process: u32,
+    pub(super) process: u32,
     pub(super) status: Status,
     has_leader: bool,
     pub(super) serves: bool,
@@ -64,11 +60,11 @@ pub(super) struct Answer {
 
 impl EtcdCluster<'_> {
     pub(super) async fn ask_members(&mut self) -> Result<(), HostError> {
-        let alive: BTreeMap<String, u32> = self
+        let alive: BTreeMap<String, Work> = self
             .observations
             .iter()
             .filter(|(_, it)| is_alive(it) && !self.round.removed.iter().any(|id| it.holds(*id)))
-            .map(|(key, it)| (key.clone(), it.process))
+            .map(|(key, it)| (key.clone(), it.work))
             .collect();
         let leaderless = std::mem::take(&mut self.round.leaderless);
         self.round.answers.clear();
@@ -89,7 +85,7 @@ impl EtcdCluster<'_> {
                 let asks = async {
                     let stream = host.forward(&client).await.ok()?;
                     let opened = Api::open(stream, address, &credentials).await;
-                    let process = alive[&key];
+                    let process = alive[&key].process;
                     ask(opened.ok()?, process, leaderless.get(&key) == Some(&process)).await
                 };
                 Ok(timeout(OBSERVATION_LIMIT * 2, asks).await.ok().flatten())
@@ -100,7 +96,7 @@ impl EtcdCluster<'_> {
                 }
             }
         }
-        self.round.conclude(&alive);
+        self.round.conclude(alive);
         let serving = self.round.answers.iter().filter(|(_, it)| it.serves).map(|(key, it)| {
             Serving { member: it.id, process: it.process, age: self.observations[key].age }
         });
@@ -238,39 +234,28 @@ impl Round {
     /// Creates a round of these answers alone, for a read.
     pub(super) fn of(answers: BTreeMap<String, Answer>) -> Self {
         let mut round = Self { answers, ..Self::default() };
-        round.conclude(&BTreeMap::new());
+        round.conclude(BTreeMap::new());
         round
     }
 
     /// Compares the data of the voters that serve, at the newest revision that all of them have.
     pub(super) async fn compare_hashes(&mut self) {
-        let voters = || self.answers.values().filter(|it| it.members.is_some());
-        let Some(revision) = voters().map(|it| it.status.revision).min() else { return };
-        let hashes = join_all(voters().map(|it| it.api.hash(revision))).await;
-        let hashes: Result<BTreeSet<_>, _> = hashes.into_iter().collect();
-        let hashes = hashes.unwrap_or_default();
-        // A compaction that has reached only some members changes their hashes.
-        let compactions: BTreeSet<_> = hashes.iter().map(|(_, compacted)| compacted).collect();
-        self.hashes = match (compactions.len(), hashes.len()) {
-            (1, 1) => Hashes::Equal,
-            (1, _) => Hashes::Differ,
-            _ => Hashes::Unknown,
-        };
+        let voters: Vec<_> = self.answers.values().filter(|it| it.members.is_some()).collect();
+        self.hashes = self.agreement.compare(&voters).await;
     }
 
-    fn conclude(&mut self, alive: &BTreeMap<String, u32>) {
+    /// Returns the answers of the voters, with or without a quorum, by fleet key.
+    pub(super) fn voters(&self) -> impl Iterator<Item = (&String, &Answer)> {
+        // Only a learner serves without a member list.
+        self.answers.iter().filter(|(_, it)| it.members.is_some() || !it.serves)
+    }
+
+    fn conclude(&mut self, mut alive: BTreeMap<String, Work>) {
         let listed = self.answers.values().find(|it| it.members.is_some());
         self.list = listed.and_then(|it| it.members.clone());
         self.alarms = listed.map(|it| it.alarms.clone()).unwrap_or_default();
-        let now = Instant::now();
-        let serves = |key: &String| self.answers.get(key).is_some_and(|it| it.serves);
-        let waiting = alive
-            .keys()
-            .filter(|it| !serves(it))
-            .map(|key| (key.clone(), self.since.get(key).copied().unwrap_or(now)));
-        self.since = waiting.collect();
-        let stuck = self.since.iter().filter(|(_, it)| STUCK_AFTER <= it.elapsed());
-        self.stuck = stuck.map(|(key, _)| key.clone()).collect();
+        alive.retain(|key, _| !self.answers.get(key).is_some_and(|it| it.serves));
+        self.deadlines.update(&alive);
     }
 
     /// Makes the next observation skip the wait for a leader on members that have none. Call it after a step that cannot restore the
@@ -282,7 +267,7 @@ impl Round {
 
     /// Records that the members on these hosts were just started, which restarts their timers for becoming ready.
     pub(super) fn started(&mut self, keys: &BTreeSet<String>) {
-        self.since.retain(|key, _| !keys.contains(key));
+        self.deadlines.reset(keys);
         self.started.extend(keys.iter().cloned());
     }
 
@@ -297,7 +282,7 @@ impl Round {
             return Unit::Running;
         }
         let is_hopeless = is_looping && !self.has(key) && !self.started.contains(key);
-        if is_hopeless || self.stuck.contains(key) { Unit::Stuck } else { Unit::Starting }
+        if is_hopeless || self.deadlines.is_stuck(key) { Unit::Stuck } else { Unit::Starting }
     }
 
     pub(super) fn cluster(&self) -> Option<Cluster> {
@@ -307,7 +292,7 @@ impl Round {
             member.status = answer.map(|it| it.status);
         }
         cluster.is_settled = self.connections.allow_change(&cluster);
-        cluster.hashes = self.hashes;
+        cluster.hashes = self.hashes.clone();
         Some(cluster)
     }
 }
@@ -383,7 +368,7 @@ mod tests {
     async fn detects_crash_loop() {
         let mut round = Round::default();
         let observe = |round: &mut Round, process: u32| {
-            round.conclude(&BTreeMap::from([("a".to_owned(), process)]));
+            round.conclude([("a".to_owned(), Work { process, ..Work::default() })].into());
             round.unit("a", false)
         };
         for process in [10, 0, 11, 12, 0, 13] {
@@ -394,10 +379,10 @@ mod tests {
         // The planner restarts the member, which resets its timer.
         round.started(&BTreeSet::from(["a".to_owned()]));
         assert_eq!(observe(&mut round, 15), Unit::Starting);
-        tokio::time::advance(STUCK_AFTER).await;
+        tokio::time::advance(Duration::from_secs(30)).await;
         assert_eq!(observe(&mut round, 16), Unit::Stuck);
         // Stopping the member also resets its timer.
-        round.conclude(&BTreeMap::new());
+        round.conclude(BTreeMap::new());
         assert_eq!(observe(&mut round, 17), Unit::Starting);
     }
 }

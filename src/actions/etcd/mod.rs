@@ -14,6 +14,7 @@ mod failure;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a member knows since when it runs")]
 pub(crate) mod fake;
+mod hashes;
 mod health;
 mod host_state;
 mod install;
@@ -23,6 +24,7 @@ mod members;
 mod observation;
 mod perform;
 mod preflight;
+mod progress;
 mod raft_snapshot;
 mod removal;
 mod reply;
@@ -37,6 +39,7 @@ mod status;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test measures time")]
 mod tests;
+mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +48,8 @@ use host::HostError;
 use planner::Next;
 use planner::etcd::restore::unfinished_generation;
 use planner::etcd::{
-    ClusterId, Disk, Done, Former, Host, MemberId, Name, Observed, Refusal, Step, Unit, leave, next,
+    ClusterId, Disk, Done, Former, Host, MemberId, Name, Observed, Refusal, Step, Unit, leave,
+    needs_hashes, next,
 };
 use planner::health::Unusable;
 
@@ -56,7 +60,9 @@ use self::consumers::Connector;
 pub use self::consumers::Consumer;
 pub(super) use self::consumers::{Consumers, RecordedClients};
 pub use self::drift::drift;
-pub use self::health::{find_damaged_members, health_issues, is_full, query_cluster, query_health};
+pub use self::health::{
+    DataCheck, check_data, health_issues, is_full, query_cluster, query_health,
+};
 pub use self::layout::HostLayout;
 pub(super) use self::layout::{ca, client_files};
 use self::members::Round;
@@ -139,9 +145,6 @@ impl<'a> EtcdCluster<'a> {
         self.observe_hosts().await;
         if !self.is_destroy {
             self.ask_members().await?;
-            if self.observations.iter().any(|(key, it)| it.shows_damage() && !self.round.has(key)) {
-                self.round.compare_hashes().await;
-            }
             // A member that started after its host was observed had no data yet. Observe again, so that its data does not count as lost.
             if self
                 .observations
@@ -176,6 +179,7 @@ impl<'a> EtcdCluster<'a> {
             self.observations.insert(key, observation);
         }
         self.missing_disks = take_missing_disks(&mut self.observations);
+        volume::disown_copies(&mut self.observations);
     }
 
     fn assemble(&self) -> Observed {
@@ -207,10 +211,13 @@ impl<'a> EtcdCluster<'a> {
         let noted = restored.and_then(HostObservation::cluster);
         let known = noted.map(ClusterId).or(self.run_config.known);
         let noted = ours().find_map(HostObservation::cluster).map(ClusterId);
+        // If all volumes have moved to new machines, no record is left to identify their data.
+        let data = || self.observations.values().filter_map(|it| it.facts.data);
+        let moved = self.run_config.previous.filter(|id| data().any(|it| it.cluster == *id));
         Observed {
             hosts,
             former,
-            known: known.or(noted),
+            known: known.or(noted).or(moved),
             last_voters: ours()
                 .flat_map(|it| &it.host_state.voters)
                 .map(|it| MemberId(*it))
@@ -239,6 +246,10 @@ impl World for EtcdCluster<'_> {
 
     async fn observe(&mut self) -> Result<Observed, HostError> {
         let mut observed = self.observe_cluster().await?;
+        if needs_hashes(&self.run_config.desired, &observed) {
+            self.round.compare_hashes().await;
+            observed.cluster = self.round.cluster();
+        }
         Box::pin(self.observe_api_servers(&mut observed)).await;
         Ok(observed)
     }
@@ -279,6 +290,7 @@ pub async fn observe_all(
         (key, Refusal::DiskMissing { name, disk }.to_string().into())
     });
     unreachable.extend(missing);
+    volume::disown_copies(&mut observations);
     (observations, unreachable)
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
-use host::messages::{self, FactsReply, FactsRequest, OwnedTree, file};
+use host::messages::{self, FactsReply, file};
 use host::{Host, HostError};
 use planner::artifacts::Architecture;
 use planner::etcd::restore::{Progress, mark};
@@ -16,14 +16,16 @@ use planner::pki::{Found, Seen};
 use sha256::Sha256;
 use time::OffsetDateTime;
 
-use super::certificates::{judge, key_paths, read_certificate};
+use super::certificates::{judge, read_certificate};
 use super::consumers::Consumers;
 use super::failure::{last_exit, runs_with_data};
 use super::host_state::{HostState, Restoring};
-use super::layout::{HostLayout, Initial, USER, UnitOnDisk};
-use super::reply::{disks, is_gone, marks, pairs, unknown_state};
+use super::layout::{HostLayout, Initial, UnitOnDisk};
+use super::progress::Work;
+use super::reply::{disks, is_gone, marks, pairs, read_journal, request, work};
 use super::run_config::{PEER, RunConfig, SERVER};
-use super::space::{copies, database_directory};
+use super::space::copies;
+use super::volume::identify;
 use crate::actions::agent_service::Change;
 use crate::actions::ca_rotation::Rotation;
 use crate::actions::health::service;
@@ -49,8 +51,8 @@ pub struct HostObservation {
     pub(super) consumers: BTreeSet<String>,
     /// The control planes for which the host has also recorded how to reach their nodes.
     pub(super) known: Consumers,
-    /// The ID of the unit's main process, or 0 if there is none.
-    pub(super) process: u32,
+    /// The unit's main process, and the work that it has done.
+    pub(super) work: Work,
     /// The time since that process started.
     pub(super) age: Duration,
     /// The member has exited several times, the last time within a minute.
@@ -59,6 +61,8 @@ pub struct HostObservation {
     pub(super) is_unit_edited: bool,
     /// The unit file matches the configuration, but has the format of an earlier provider version.
     pub(super) is_unit_legacy: bool,
+    /// The host has data whose IDs are not in its journal yet.
+    pub(super) is_data_unrecorded: bool,
     /// The unit starts a later etcd version than the configured one.
     pub(super) is_newer: bool,
     /// The version that is running and the version that it was started as, if they differ.
@@ -118,7 +122,7 @@ impl HostObservation {
 
     /// Returns true if the host holds the data of another member than this one.
     pub fn holds_other(&self, member: MemberId) -> bool {
-        self.facts.data.is_some() && !self.holds(member)
+        self.facts.has_member_data() && !self.holds(member)
     }
 
     /// Returns true if the host has the CA's certificate and key, so that it can sign certificates.
@@ -167,7 +171,8 @@ impl HostObservation {
     /// Returns true if the host has no member data, and belongs to this cluster or to no resource.
     pub fn is_blank(&self) -> bool {
         let is_open = matches!(self.facts.owner, Owner::Unowned) || self.facts.is_ours();
-        is_open && self.facts.data.is_none()
+        is_open
+            && self.facts.data.is_none_or(|it| it.member == MemberId::NOBODY && it.cluster.0 != 0)
     }
 
     /// Returns the settings of the running member, or `None` if it does not run.
@@ -229,7 +234,7 @@ pub(super) async fn observe(
         certificate(layout.certificate(PEER)),
     )?;
     let (renewal, defragmentation) = services;
-    let host_state = read_journal(layout, &facts, HostState::of(&records, claim))?;
+    let mut host_state = read_journal(layout, &facts, HostState::of(&records, claim))?;
     let pki = pairs(&facts.keys, [ca, server, peer]);
     let has_copy = matches!((&copy, &pki.ca.certificate), (Found::Is(a), Found::Is(b)) if a == b);
     let is_there = environment.file.is_some_and(|it| it.kind() == file::Kind::Regular);
@@ -239,8 +244,7 @@ pub(super) async fn observe(
     // A unit in an earlier format is rewritten without a restart.
     let on_disk =
         unit_settings.map(|it| Settings { is_current: it.is_current && !is_unit_legacy, ..it });
-    let initial = read.map(|it| it.initial).unwrap_or_default();
-    let disks = disks(&facts);
+    let (initial, disks) = (read.map(|it| it.initial).unwrap_or_default(), disks(&facts));
     let seen = facts.units.first();
     let service = service(seen.unwrap_or(&messages::Unit::default()));
     let missing_disk = match host_state.missing_disk(&disks) {
@@ -249,17 +253,20 @@ pub(super) async fn observe(
         missing => missing,
     };
     let runs_version = seen.and_then(|it| it.version.parse::<Version>().ok());
-    let started = host_state.started.as_ref().and_then(|it| it.version.parse::<Version>().ok());
     let unit = seen.map_or(Unit::Absent, state);
     let has_data = facts.files[0].kind() != file::Kind::Absent;
     let runs = host_state.started.as_ref().map(|it| it.address).filter(|_| !unit.is_down());
     let specs = run_config.leaves(layout, runs).unwrap_or_default();
     let recorded = Recorded::of(&records, &run_config.own.claim);
+    let owner = run_config.own.owner(&recorded);
+    let is_bare = owner == Owner::Unowned && unit == Unit::Absent;
+    let is_data_unrecorded = has_data
+        && Box::pin(identify(host, (layout, run_config), is_bare, &mut host_state)).await?;
     let (installed, pin_drift) = run_config.installed(&facts);
     let facts_of = Facts {
         machine: MachineId(facts.machine_id.clone()),
         memory: facts.memory.as_ref().map(|it| it.total),
-        owner: run_config.own.owner(&recorded),
+        owner,
         token: host_state.token(),
         is_formed: host_state.is_formed,
         data: has_data.then(|| host_state.data()),
@@ -289,8 +296,9 @@ pub(super) async fn observe(
         is_looping: service.keeps_exiting(&service),
         is_unit_edited: unit_settings.is_none_or(|it| !it.is_spec(run_config.desired.version)),
         is_unit_legacy,
+        is_data_unrecorded,
         is_newer: on_disk.is_some_and(|it| run_config.desired.version < it.version),
-        mislabeled: runs_version.zip(started).filter(|(runs, started)| runs != started),
+        mislabeled: mislabeled(&host_state, runs_version),
         pin_drift,
         marker: Marker::of(&records, &run_config.own.claim),
         facts: facts_of,
@@ -304,7 +312,7 @@ pub(super) async fn observe(
         // If this record is unreadable, a restore cannot stop the control planes, and the user has to confirm that they are stopped.
         known: Consumers::of(&records, claim).unwrap_or_default(),
         architecture: Architecture::of_kernel(&facts.architecture),
-        process: seen.map_or(0, |it| it.process),
+        work: work(&facts),
         marks: marks(&facts),
         disks,
         missing_disk,
@@ -324,39 +332,10 @@ async fn observe_services(
     tokio::try_join!(renewal.observe(host, hosts), defragmentation.observe(host, hosts))
 }
 
-/// Returns the host's journal, or an error if the journal or the facts are incomplete.
-fn read_journal(
-    layout: &HostLayout,
-    facts: &FactsReply,
-    journal: Option<HostState>,
-) -> Result<HostState, HostError> {
-    let reason = match (unknown_state(facts), journal) {
-        (None, Some(journal)) => return Ok(journal),
-        (Some(error), _) => error,
-        (None, None) => "the journal of its etcd member is unreadable".to_owned(),
-    };
-    Err(HostError::Failed {
-        host: layout.host.clone(),
-        call: "inspect the host".to_owned(),
-        reason,
-    })
-}
-
-fn request(layout: &HostLayout) -> FactsRequest {
-    let [in_place, next_to, inside] = layout.marks();
-    let files =
-        [layout.member_path(), layout.certificate("ca"), in_place, next_to, inside].map(Into::into);
-    let tree = |path: &str| OwnedTree { path: path.to_owned().into(), user: USER.to_owned() };
-    FactsRequest {
-        disks: layout.data_dirs().map(|it| it.to_owned().into()).collect(),
-        units: vec![layout.unit()],
-        files: files.to_vec(),
-        keys: key_paths(layout).map(Into::into).to_vec(),
-        projects: vec!["etcd".to_owned()],
-        directories: vec![database_directory(layout).into()],
-        owned_trees: layout.data_dirs().map(tree).collect(),
-        ..FactsRequest::default()
-    }
+/// Returns the version that the process reports and the one that the journal has for it, if they differ.
+fn mislabeled(host_state: &HostState, runs: Option<Version>) -> Option<(Version, Version)> {
+    let started = host_state.started.as_ref()?.version.parse().ok()?;
+    runs.filter(|it| *it != started).zip(Some(started))
 }
 
 /// Returns the settings that the unit starts, with the version that its binary reports. The flag is true if the unit differs from the

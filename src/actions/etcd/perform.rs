@@ -62,6 +62,7 @@ impl EtcdCluster<'_> {
                 if left.members.iter().any(|it| it.id == member.0) {
                     return Ok(());
                 }
+                self.remove_partial_transfers(host.as_str()).await?;
                 self.move_aside(&BTreeSet::from([host.to_string()])).await
             }
             Step::RemoveMember { member, .. } => {
@@ -241,9 +242,11 @@ impl EtcdCluster<'_> {
             let layout = &layouts[&key];
             make_directories(&host, layout).await?;
             let retained = observations.get(&key).map(|it| it.initial.clone()).unwrap_or_default();
+            let existing =
+                existing || observations.get(&key).is_some_and(|it| it.facts.data.is_some());
             let initial = match &initial {
                 Some(initial) => initial.clone(),
-                // An administrator has removed the unit. A member that has data ignores the bootstrap variables.
+                // The unit was removed, or the data is on a new machine. A member that has data ignores the bootstrap variables.
                 None if retained == Initial::default() && existing => {
                     Initial::new(desired, &token, &BTreeMap::new(), false)
                 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use host::HostError;
 use host::messages::service_request::Action;
-use planner::etcd::state_directory;
+use planner::etcd::{Unit, state_directory};
 
 use super::EtcdCluster;
 use super::consumers::Consumers;
@@ -27,7 +27,9 @@ impl EtcdCluster<'_> {
         let (layouts, observations) = (&self.layouts, &self.observations);
         let done = self.fleet.some(keys, async |key, host| {
             let layout = &layouts[&key];
-            host.service(Action::Stop, &layout.unit()).await?;
+            if observations.get(&key).is_none_or(|it| it.facts.unit != Unit::Absent) {
+                host.service(Action::Stop, &layout.unit()).await?;
+            }
             let member =
                 observations.get(&key).and_then(|it| it.host_state.member).unwrap_or_default();
             for path in layout.data_dirs() {

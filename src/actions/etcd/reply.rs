@@ -1,13 +1,20 @@
-//! Conversion of the facts that an agent reports about an etcd host. `observation` makes the request.
+//! The request for the facts about an etcd host, and the conversion of the reply.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
-use host::messages::{self, file};
+use host::HostError;
+use host::messages::{self, FactsReply, FactsRequest, OwnedTree, file};
 use planner::etcd::Disk;
 use planner::pki::{self, Found, Pair, Seen};
 
+use super::certificates::key_paths;
+use super::host_state::HostState;
+use super::layout::{HostLayout, USER};
+use super::progress::Work;
 use super::run_config::{PEER, SERVER};
+use super::space::database_directory;
 use crate::actions::signing::found_key;
 
 /// Pairs each certificate with its key. Both lists are in the order CA, server, peer.
@@ -20,7 +27,7 @@ pub(super) fn pairs(keys: &[messages::Key], certificates: [Found<pki::Certificat
 }
 
 /// Returns the error of the first file or disk that the agent could not inspect.
-pub(super) fn unknown_state(facts: &messages::FactsReply) -> Option<String> {
+pub(super) fn unknown_state(facts: &FactsReply) -> Option<String> {
     let file = facts.files.iter().find(|it| it.kind() == file::Kind::StateUnknown);
     let file = file.map(|it| format!("{}: {}", String::from_utf8_lossy(&it.path), it.error));
     let disk = || facts.disks.iter().find(|it| !it.error.is_empty());
@@ -29,7 +36,7 @@ pub(super) fn unknown_state(facts: &messages::FactsReply) -> Option<String> {
 
 /// Returns the digests of the restore markers of the data in use and of the prepared data. The files of `HostLayout::marks` have the
 /// indices 2 to 4 in the reply.
-pub(super) fn marks(facts: &messages::FactsReply) -> [Vec<u8>; 2] {
+pub(super) fn marks(facts: &FactsReply) -> [Vec<u8>; 2] {
     let is_mount_point = facts.disks.first().is_some_and(|it| it.is_mount_point);
     let prepared = if is_mount_point { 4 } else { 3 };
     [2, prepared].map(|it| facts.files[it].digest.to_vec())
@@ -42,10 +49,57 @@ pub(super) fn is_gone(address: IpAddr, own: &[messages::Address]) -> bool {
 }
 
 /// Returns the disk of each data directory that is not on the root file system, by path.
-pub(super) fn disks(facts: &messages::FactsReply) -> BTreeMap<String, Disk> {
+pub(super) fn disks(facts: &FactsReply) -> BTreeMap<String, Disk> {
     let text = |it: &[u8]| String::from_utf8_lossy(it).into_owned();
     let seen = facts.disks.iter().filter(|it| it.error.is_empty());
     let apart =
         |it: &messages::Disk| Some((text(&it.path), Disk::apart(&text(&it.mount), &it.device)?));
     seen.filter_map(apart).collect()
+}
+
+/// Returns the progress of the member. The reply has only its unit and its database directory.
+pub(super) fn work(facts: &FactsReply) -> Work {
+    let size = facts.directories.first().map_or(0, |it| it.size);
+    facts.units.first().map_or(Work::default(), |it| Work {
+        process: it.process,
+        cpu: Duration::from_millis(it.cpu_milliseconds),
+        read: it.read_bytes,
+        size,
+    })
+}
+
+/// Returns the host's journal, or an error if the journal or the facts are incomplete.
+pub(super) fn read_journal(
+    layout: &HostLayout,
+    facts: &FactsReply,
+    journal: Option<HostState>,
+) -> Result<HostState, HostError> {
+    let reason = match (unknown_state(facts), journal) {
+        (None, Some(journal)) => return Ok(journal),
+        (Some(error), _) => error,
+        (None, None) => "the journal of its etcd member is unreadable".to_owned(),
+    };
+    Err(HostError::Failed {
+        host: layout.host.clone(),
+        call: "inspect the host".to_owned(),
+        reason,
+    })
+}
+
+/// Returns the request for the facts that an observation needs.
+pub(super) fn request(layout: &HostLayout) -> FactsRequest {
+    let [in_place, next_to, inside] = layout.marks();
+    let files =
+        [layout.member_path(), layout.certificate("ca"), in_place, next_to, inside].map(Into::into);
+    let tree = |path: &str| OwnedTree { path: path.to_owned().into(), user: USER.to_owned() };
+    FactsRequest {
+        disks: layout.data_dirs().map(|it| it.to_owned().into()).collect(),
+        units: vec![layout.unit()],
+        files: files.to_vec(),
+        keys: key_paths(layout).map(Into::into).to_vec(),
+        projects: vec!["etcd".to_owned()],
+        directories: vec![database_directory(layout).into()],
+        owned_trees: layout.data_dirs().map(tree).collect(),
+        ..FactsRequest::default()
+    }
 }

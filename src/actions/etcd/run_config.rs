@@ -30,6 +30,8 @@ pub struct RunConfig {
     pub own: OwnedResource,
     /// The etcd cluster ID in the Terraform state.
     pub known: Option<ClusterId>,
+    /// The etcd cluster ID before this update. Unlike `known`, it is also set if the update restores.
+    pub previous: Option<ClusterId>,
     /// The generation of the last restore in the Terraform state.
     pub generation: u64,
     /// The user confirms that unreachable control planes trust the new CA.

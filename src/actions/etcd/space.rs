@@ -108,7 +108,10 @@ impl EtcdCluster<'_> {
         let (api, host) = self.member(member)?;
         let failed = |reason| HostError::Failed { host: host.clone(), call: CALL.into(), reason };
         if let Some(seen) = self.observations.values().find(|it| it.holds(member))
-            && self.defragmenting.insert(member, seen.process).is_some_and(|it| it != seen.process)
+            && self
+                .defragmenting
+                .insert(member, seen.work.process)
+                .is_some_and(|it| it != seen.work.process)
         {
             let line = seen.facts.exit.as_ref().map_or("see its log", |it| it.line.as_str());
             return Err(failed(format!("etcd exited during the defragmentation ({line})")));

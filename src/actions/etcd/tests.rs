@@ -69,6 +69,7 @@ fn run_config() -> RunConfig {
         },
         own: OwnedResource { claim, id: "1".to_owned(), applied: Map::new() },
         known: None,
+        previous: None,
         clients_trust_new_ca: false,
         generation: 0,
         last: BTreeMap::new(),

@@ -5,12 +5,13 @@
 
 mod server;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use formats::backup::{Manifest, Settings, stamp};
 use formats::consumers::Consumers;
+use sha256::{Sha256, hex};
 use testkit::hosts::FakeHost;
 use testkit::sequences::{Credential, Key};
 use tokio::io::DuplexStream;
@@ -39,6 +40,10 @@ pub(crate) struct Stack {
     requested_snapshot: Option<(String, String)>,
     /// The Unix time of the last snapshot. Snapshots are at least a second apart, because their names contain the time.
     last_snapshot: i64,
+    /// The seconds by which the clock of the next snapshot is ahead.
+    pub(crate) clock_ahead: i64,
+    /// The names of the snapshots in the order in which they were taken, each with its Secrets.
+    pub(crate) snapshots: Vec<(String, BTreeSet<String>)>,
     /// The time of the last update, and the number of updates since the last change.
     updated: Option<(Instant, usize)>,
 }
@@ -129,20 +134,24 @@ impl Stack {
         let consumers = host.record(&Consumers::record(&settings.cluster.name));
         let consumers: Consumers =
             consumers.map(|it| serde_json::from_slice(&it).unwrap()).unwrap_or_default();
+        let taken = self.last_snapshot + std::mem::take(&mut self.clock_ahead);
+        let content = serde_json::to_vec(&self.kubernetes.objects()).unwrap();
         let manifest = Manifest {
-            name: settings.prefix() + &stamp(self.last_snapshot),
+            name: settings.prefix() + &stamp(taken),
             cluster: settings.cluster.name,
             cluster_resource: settings.cluster.resource,
             cluster_id: format!("{:x}", self.cluster.unwrap_or_default()),
             backup: settings.name,
-            taken: self.last_snapshot,
-            revision: 7,
+            taken,
+            revision: 7 + u64::try_from(self.snapshots.len()).unwrap(),
+            sha256: hex(&Sha256::digest(&content)),
             etcd_version: "3.6.16".to_owned(),
             encryption_keys: consumers.encryption_keys(),
             ..Manifest::empty()
         };
         let path = |file: String| format!("{}/{file}", settings.directory);
-        host.edit(&path(manifest.file()), &serde_json::to_vec(&self.kubernetes.objects()).unwrap());
+        host.edit(&path(manifest.file()), &content);
+        self.snapshots.push((manifest.name.clone(), self.kubernetes.secret_names()));
         let text = manifest.print().unwrap();
         host.edit(&path(Manifest::file_name_of(&manifest.name)), text.as_bytes());
     }

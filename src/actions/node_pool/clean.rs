@@ -8,6 +8,7 @@ use host::{File, HostError, Locked};
 use planner::node_pool::{HostSettings, paths, release_of_client, with_shims_killed_on_stop};
 use serde::Deserialize;
 
+use super::records;
 use super::{KUBELET, RUNTIME, RunConfig, registries};
 use crate::actions::{record_name, remove_service};
 
@@ -57,6 +58,7 @@ pub(super) async fn clean(
     for path in [paths::STATE, paths::CONFIG, paths::SYSCTL] {
         host.remove(path, true).await?;
     }
+    records::remove_former(host, &config.own).await?;
     host.remove_record(&record_name(&config.own.claim)).await.map(drop)
 }
 

@@ -33,13 +33,14 @@ impl ClusterView {
         let session = &config.session;
         let settings = if leaves { session.settings().await?.0 } else { settings(session).await? };
         let mut wanted = objects::for_kubelets();
-        wanted.extend(addons(
+        let addons = addons(
             &settings,
             &config.registration.pool,
             &config.settings.registry,
             config.has_proxy,
             config.has_dns,
-        ));
+        );
+        wanted.extend(addons.into_iter().map(|it| it.formerly_owned(&config.former_names)));
         Ok(Self {
             nodes: nodes(session).await?,
             changes: changes(session, wanted, leaves).await?,
@@ -50,6 +51,15 @@ impl ClusterView {
     pub(super) fn node(&self, name: &str) -> &Node {
         static ABSENT: LazyLock<Node> = LazyLock::new(Node::default);
         self.nodes.iter().find(|it| it.name() == name).unwrap_or(&ABSENT)
+    }
+
+    /// Returns the names of the configured nodes whose label has a former name of the pool, whether or not their hosts answer.
+    pub(super) fn mislabelled<'a>(
+        &'a self,
+        config: &'a RunConfig,
+    ) -> impl Iterator<Item = &'a str> {
+        let nodes = self.nodes.iter().filter(|it| has_former_name(it, config));
+        nodes.map(Node::name).filter(|it| config.registration.nodes.contains_key(*it))
     }
 
     pub(super) fn facts(
@@ -66,9 +76,9 @@ impl ClusterView {
                 })
             };
             NodeFacts {
-                is_ours: node
-                    .pool()
-                    .map_or_else(is_on_own_host, |it| it == config.registration.pool),
+                is_ours: node.pool() == Some(&config.registration.pool)
+                    || has_former_name(node, config)
+                    || is_on_own_host(),
                 machine: node.machine(),
                 matches_spec: layouts
                     .get(node.name())
@@ -78,10 +88,11 @@ impl ClusterView {
                 cordon: node.cordon(Drainer::Pool),
             }
         };
+        let is_done = self.changes.is_empty() && self.mislabelled(config).next().is_none();
         Cluster {
             version: self.settings.version,
             free_ranges: self.settings.max_nodes().saturating_sub(self.nodes.len()),
-            objects: if self.changes.is_empty() { Progress::Done } else { Progress::Pending },
+            objects: if is_done { Progress::Done } else { Progress::Pending },
             nodes: self
                 .nodes
                 .iter()
@@ -89,6 +100,10 @@ impl ClusterView {
                 .collect(),
         }
     }
+}
+
+fn has_former_name(node: &Node, config: &RunConfig) -> bool {
+    node.pool().is_some_and(|it| config.former_names.contains(it))
 }
 
 /// Returns the settings of the control plane. Fails if the control plane does not approve kubelet certificates.
@@ -99,7 +114,10 @@ pub(super) async fn settings(session: &Session) -> Result<ClusterSettings, HostE
 }
 
 /// Lists all Node objects of the cluster.
-pub(in crate::actions) async fn nodes(session: &Session) -> Result<Vec<Node>, HostError> {
+///
+/// # Errors
+/// No API server answers.
+pub async fn nodes(session: &Session) -> Result<Vec<Node>, HostError> {
     session.list(NODES, "").await
 }
 
@@ -166,7 +184,9 @@ pub(super) async fn apply(
 ) -> Result<(), HostError> {
     let (options, release) = (json!({}), objects::release());
     for (object, change) in changes {
+        let rename = object.rename();
         let request = match change {
+            Change::Rename => Request::Patch(&rename),
             Change::Apply => Request::Apply(&object.body),
             Change::Delete => Request::Delete(&options),
             Change::Release => Request::Patch(&release),

@@ -10,11 +10,12 @@ pub mod network;
 mod observation;
 mod perform;
 pub mod preinstall;
+mod records;
 mod registries;
 mod sandbox;
 mod software;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use host::HostError;
@@ -31,10 +32,12 @@ use tokio::time::Instant;
 
 pub(super) use self::check::check;
 use self::cluster::ClusterView;
-pub(super) use self::cluster::{nodes, update_node};
+pub use self::cluster::nodes;
+pub(super) use self::cluster::update_node;
 pub(super) use self::drain::drain;
 pub use self::join::{JoinCredentials, create_join_token};
 pub use self::observation::HostObservation;
+pub use self::records::pool_records;
 pub use self::sandbox::missing_image_warning;
 use super::control_plane::Session;
 use super::programs::Programs;
@@ -67,6 +70,8 @@ pub struct RunConfig {
     pub settings: Settings,
     /// Labels and taints of the Node objects.
     pub registration: Registration,
+    /// The other names of the pool that its Kubernetes objects may still have, during or after a change of `name`.
+    pub former_names: BTreeSet<String>,
     /// Distribution packages to install. `None` selects the default packages.
     pub packages: Option<Vec<String>>,
     /// Digests of the image archives, by their paths on the machine that runs Terraform.

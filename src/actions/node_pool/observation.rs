@@ -11,9 +11,10 @@ use planner::node_pool::{
 use sha256::{Sha256, hex};
 
 use super::cluster::ClusterView;
+use super::records;
 use super::software::{self, Software};
 use super::{KUBELET, RUNTIME, RunConfig, kernel, registries};
-use crate::actions::{Marker, Recorded, Running, record_name, stamp, stamp_path};
+use crate::actions::{Marker, Running, stamp, stamp_path};
 
 /// A file that exists only with cgroup v2.
 const CGROUP_V2: &str = "/sys/fs/cgroup/cgroup.controllers";
@@ -114,7 +115,7 @@ pub(super) async fn observe(
     let claim = &config.own.claim;
     let (reply, records, swaps) = tokio::try_join!(
         host.facts(software::request(config, request)),
-        async { host.records(&[&record_name(claim)]).await },
+        records::read(host, config),
         host.read("/proc/swaps", 0)
     )?;
     if let Some(it) = reply.files.iter().find(|it| it.kind() == file::Kind::StateUnknown) {
@@ -141,7 +142,7 @@ pub(super) async fn observe(
     let needs_rewrite = !is_new
         && (state == Files::Current && !files.iter().all(|it| is_written(&reply, it))
             || !registries::are_current(host, &config.settings).await?);
-    let owner = config.own.owner(&Recorded::of(&records, claim));
+    let owner = records::owner(&records, &config.own);
     let mut obstacle = obstacle(&reply, &swaps.content, config, &owner, kubelet);
     // Only a new host is checked, so that no running node is refused.
     if is_new && obstacle.is_none() {

@@ -23,8 +23,8 @@ use tokio::time::Instant;
 use super::clean::{clean, ctr};
 use super::cluster::{NODES, apply, register};
 use super::{
-    DrainPolicy, HostObservation, KUBELET, Pool, RUNTIME, RunConfig, drain, registries, software,
-    update_node,
+    DrainPolicy, HostObservation, KUBELET, Pool, RUNTIME, RunConfig, drain, records, registries,
+    software, update_node,
 };
 use crate::actions::control_plane::issue;
 use crate::actions::{Act, former_key, run_service, stamp_path, write_record};
@@ -49,7 +49,8 @@ impl Pool<'_> {
                 let record = config.own.record(*action == Action::Record);
                 self.fleet
                     .some(&keys, async |_, host| {
-                        write_record(&host, &config.own.claim, &record).await
+                        write_record(&host, &config.own.claim, &record).await?;
+                        records::remove_former(&host, &config.own).await
                     })
                     .await
             }
@@ -93,6 +94,10 @@ impl Pool<'_> {
                 answers
             }
             (Action::ApplyObjects | Action::ReleaseObjects, Some(cluster)) => {
+                let label = Node::rename_pool(&config.registration.pool);
+                for name in cluster.mislabelled(config) {
+                    update_node(&config.session, name, |_| Some(label.clone())).await?;
+                }
                 return apply(&config.session, &cluster.changes).await;
             }
             _ => {

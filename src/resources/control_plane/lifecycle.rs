@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use host::Target;
 use planner::Kind;
 use planner::artifacts::Project;
-use planner::control_plane::{Observed, Refusal, Settings, Warning, postponed, warnings};
-use tfplugin::api::Planning;
+use planner::control_plane::{Observed, Refusal, Settings, postponed, warnings};
+use tfplugin::api::{Context, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
@@ -29,11 +30,11 @@ use crate::shared::ca_settings::Known;
 use crate::shared::certificates::certificate_spec;
 use crate::shared::fleet::{HostSet, RunInputs, combined_warning};
 use crate::shared::health::Refreshed;
-use crate::shared::host_resource::instances::replaces_etcd_machine;
+use crate::shared::host_resource::instances::{lost_hosts, replaces_etcd_machine};
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
-    differs_only_in_transport, is_edited, known, stopped_by_unreachable_hosts,
-    uncleaned_host_warnings, unknown, with_recorded,
+    differs_only_in_transport, is_edited, known, stopped_by_unreachable_hosts, unknown,
+    with_recorded,
 };
 use crate::shared::hosts::{HostConfig, check_connections};
 use crate::shared::network::check_network;
@@ -130,7 +131,7 @@ impl HostResource for ControlPlane {
         let mut found = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
         found
             .extend(prior.map(|it| check_change(it, planned, &change.private)).unwrap_or_default());
-        found.extend(prior.and_then(|it| recovery::refuse_key_loss(it, planned, &change.private)));
+        found.extend(super::replacement::check(client, prior, planned, &change.private));
         found.extend(super::ranges::check_new(planned).filter(|_| prior.is_none()));
         found.extend(std::mem::take(&mut cas.errors));
         found.extend(planned.verify_ca(prior, &cas));
@@ -192,7 +193,11 @@ impl HostResource for ControlPlane {
         found
     }
 
-    async fn preview(client: &Client, change: &Planning<OnHosts<Self>>) -> Diagnostics {
+    async fn preview(
+        client: &Client,
+        change: &Planning<OnHosts<Self>>,
+        _: &Context,
+    ) -> Diagnostics {
         migration::preview(client, change).await.into_iter().collect()
     }
 
@@ -218,7 +223,9 @@ impl HostResource for ControlPlane {
         private: &PrivateState,
         id: &str,
     ) -> Result<RunInputs<RunConfig, HostLayout, Fleet>, Unresolved> {
-        let desired = known::<Self, _>(spec::desired(wanted))?;
+        let lost_hosts = Value::Known(lost_hosts::<Self>(prior, wanted));
+        let desired =
+            known::<Self, _>(spec::desired(&ControlPlaneModel { lost_hosts, ..wanted.clone() }))?;
         let is_new = prior.is_none() && wanted.id.known().is_none();
         let is_stored = prior.is_none() && !is_new;
         let etcd = if is_stored { &etcd_access::repaired(&wanted.etcd) } else { &wanted.etcd };
@@ -292,6 +299,10 @@ impl HostResource for ControlPlane {
 
     fn owner(run_config: &RunConfig) -> &OwnedResource {
         &run_config.own
+    }
+
+    fn cluster_hosts(inputs: &InputsOf<Self>) -> Option<Vec<Target>> {
+        Some(inputs.targets.values().cloned().chain(inputs.extra.targets()).collect())
     }
 
     fn approved(
@@ -382,19 +393,6 @@ impl HostResource for ControlPlane {
     }
 
     fn destroy_warnings(state: &ControlPlaneModel, observed: Option<&Observed>) -> Diagnostics {
-        let nodes = observed.into_iter().flat_map(|it| &it.nodes);
-        let lost = nodes.filter(|it| it.1.seen().is_none());
-        let mut reported: Diagnostics =
-            uncleaned_host_warnings::<Self>(lost.map(|it| Warning::LeftBehind(it.0.clone())))
-                .collect();
-        if state.on_destroy.known().is_none_or(|it| it != "purge") {
-            let (name, id) = (state.name.or_default(), state.id.or_default());
-            let prefix = state.etcd_prefix.or_default();
-            let detail = format!(
-                "On each host, /etc/kubernetes-{name} was renamed with the suffix `.aside-{id}`. The Kubernetes objects remain in etcd below {prefix}. The Secrets among them cannot be read without these keys."
-            );
-            reported.push(Diagnostic::warning("The keys of the control plane were kept", detail));
-        }
-        reported
+        outcome::destroy_warnings(state, observed)
     }
 }

@@ -1,14 +1,15 @@
-//! The private state after an apply, and the nodes to store after an interrupted one.
+//! The private state after an apply, the nodes to store after an interrupted one, and the warnings after a destroy.
 
 use std::collections::BTreeMap;
 
-use planner::control_plane::{Facts, Node, Observed};
+use planner::control_plane::{Facts, Node, Observed, Warning};
+use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 
 use super::model::{ControlPlaneModel, NodeModel, name, nodes};
 use super::{ControlPlane, PrivateState, postponement, recovery, remember, spec};
 use crate::actions::former_key;
 use crate::shared::host_resource::instances::record_instance;
-use crate::shared::host_resource::{ResultOf, join};
+use crate::shared::host_resource::{ResultOf, join, uncleaned_host_warnings};
 use crate::shared::recorded_config::applied;
 
 /// Adds the nodes that serve to the state. Keeps each departing node until its host is cleaned.
@@ -71,4 +72,25 @@ pub(super) fn private_state(
     private.unreachable.retain(|it| all().any(|(key, _)| key == it));
     private.last.retain(|it, _| all().any(|(key, _)| key == it || !is_over && had(key, it)));
     private
+}
+
+/// Returns warnings about the hosts that a destroy could not clean, and about the keys that it has kept.
+pub(super) fn destroy_warnings(
+    state: &ControlPlaneModel,
+    observed: Option<&Observed>,
+) -> Diagnostics {
+    let nodes = observed.into_iter().flat_map(|it| &it.nodes);
+    let lost = nodes.filter(|it| it.1.seen().is_none());
+    let mut reported: Diagnostics =
+        uncleaned_host_warnings::<ControlPlane>(lost.map(|it| Warning::LeftBehind(it.0.clone())))
+            .collect();
+    if state.on_destroy.known().is_none_or(|it| it != "purge") {
+        let (name, id) = (state.name.or_default(), state.id.or_default());
+        let prefix = state.etcd_prefix.or_default();
+        let detail = format!(
+            "On each host, /etc/kubernetes-{name} was renamed with the suffix `.aside-{id}`. The Kubernetes objects remain in etcd below {prefix}. The Secrets among them cannot be read without these keys."
+        );
+        reported.push(Diagnostic::warning("The keys of the control plane were kept", detail));
+    }
+    reported
 }

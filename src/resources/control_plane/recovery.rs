@@ -16,14 +16,14 @@ use crate::actions::control_plane::{
     HostObservation, LastApplied, Recovery, RecoveryError, is_bundle_drift,
 };
 use crate::provider::{Client, Unknown, Unresolved};
-use crate::shared::host_resource::instances::{Tolerance, old_machines};
+use crate::shared::host_resource::instances::gone_machines;
 
 const SUMMARY: &str = "The keys of the control plane cannot be recovered";
 
 /// Returns true if the last refresh found no node that has the keys.
 ///
 /// If `recover_from` is set, an unreachable node counts as having no keys, because a rebuilt machine is unreachable until its new host
-/// key is configured. So does a node whose machine the plan replaces. The apply checks again, and does not use the bundle while a host
+/// key is configured. So does a node whose machine is assumed to be gone. The apply checks again, and does not use the bundle while a host
 /// may still have the keys.
 pub(super) fn is_lost(
     prior: &ControlPlaneModel,
@@ -31,40 +31,13 @@ pub(super) fn is_lost(
     private: &PrivateState,
 ) -> bool {
     let has_bundle = !planned.recover_from.is_null();
-    let replaced = old_machines::<ControlPlane>(Some(prior), planned);
+    let replaced = gone_machines::<ControlPlane>(Some(prior), planned);
     let is_bare = |key: &String| {
         private.bare.contains(key)
             || has_bundle && (private.unreachable.contains(key) || replaced.contains(key))
     };
     let mut keys = nodes(prior).map(|(key, _)| key).peekable();
     keys.peek().is_some() && keys.all(is_bare)
-}
-
-/// Refuses a plan that replaces the last machines that have the keys, unless `recover_from` has a copy of the keys.
-pub(super) fn refuse_key_loss(
-    prior: &ControlPlaneModel,
-    planned: &ControlPlaneModel,
-    private: &PrivateState,
-) -> Option<Diagnostic> {
-    if planned.recover_from.is_known() {
-        return None;
-    }
-    let tolerance = Tolerance {
-        failures: nodes(prior).count().saturating_sub(1),
-        empty: private.bare.clone(),
-        unreachable: private.unreachable.clone(),
-        unhealthy: BTreeSet::new(),
-        lost_hosts: planned.lost_hosts.or_default(),
-    };
-    let excess = tolerance.excess::<ControlPlane>(prior, planned)?;
-    let detail = format!(
-        "{excess} No node would be left to provide the CAs and the keys that encrypt Secrets."
-    );
-    let error =
-        Diagnostic::error("Replacing these machines would lose the control plane's keys", detail);
-    Some(error.at(Path::root("nodes")).hint(
-        "Keep one healthy node until the others are replaced, or set `recover_from` to the latest `recovery_bundle`.",
-    ).hint(Tolerance::HINT))
 }
 
 /// Marks the CAs as unknown for a recovery: a bundle may be from another phase of a CA rotation than the state.

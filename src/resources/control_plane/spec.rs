@@ -14,6 +14,7 @@ use planner::name::OnDestroy;
 use planner::pki::Profile;
 use planner::pki::rotation::CaSpecs;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
+use tfplugin::model::Typed as _;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
@@ -40,6 +41,20 @@ pub(super) fn desired(model: &ControlPlaneModel) -> Option<Result<Desired, Diagn
         read = Err(all);
     }
     (is_whole || read.is_err()).then_some(read)
+}
+
+/// Returns the spec as far as it concerns the keys, with placeholders for the other unknown values. Returns `None` while a setting of
+/// the keys is unknown, or if the configuration is invalid.
+pub(super) fn for_keys(model: &ControlPlaneModel) -> Option<Desired> {
+    let settings = [
+        model.name.encode(),
+        model.rotations.encode(),
+        model.trust_previous_service_account_key.encode(),
+        model.encryption_at_rest.encode(),
+        model.kms.encode(),
+    ];
+    let is_known = settings.iter().all(tfplugin::value::Datum::is_wholly_known);
+    read(&with_placeholders(model).0)?.ok().filter(|_| is_known)
 }
 
 /// Converts a model without unknown values. Returns `None` if a string is malformed, which the schema's checks report.

@@ -1,6 +1,6 @@
 //! Drift messages about missing, overdue and unusable snapshots, and about failed restore drills.
 
-use formats::backup::{Failure, Missed, UnixSeconds};
+use formats::backup::{Failure, Missed, UnixSeconds, is_future};
 
 use super::model::EtcdBackupModel;
 use super::spec;
@@ -12,13 +12,16 @@ const MISSED_ONE: &str = "one scheduled snapshot was missed";
 const MISSED_SEVERAL: &str = "two or more scheduled snapshots were missed";
 const UNVERIFIED: &str = "is not a usable snapshot";
 const AWAITING_UPLOAD: &str = "snapshots are waiting for upload to the object store";
+const IN_FUTURE: &str =
+    "is dated in the future, so the clock of that host or of this machine is wrong";
 const DRILL_FAILED: &str = "the restore drill failed at";
 
 /// Returns true if taking a snapshot repairs the drift that this message reports.
 pub(super) fn wants_snapshot(sentence: &str) -> bool {
     let is_about_snapshots = [NO_SNAPSHOT, MISSED_ONE, MISSED_SEVERAL].contains(&sentence)
         || sentence.contains(UNVERIFIED)
-        || sentence.contains(AWAITING_UPLOAD);
+        || sentence.contains(AWAITING_UPLOAD)
+        || sentence.ends_with(IN_FUTURE);
     // The reason for a failed drill can contain the same words.
     is_about_snapshots && failed_drill(sentence).is_none()
 }
@@ -52,6 +55,12 @@ pub(super) fn drift(model: &EtcdBackupModel, stored: &Stored, now: UnixSeconds) 
     let schedule = spec::schedule(model).ok();
     match (stored.newest(), schedule) {
         (None, _) if all_answered => found.push(NO_SNAPSHOT.to_owned()),
+        (Some(newest), _) if is_future(newest.covers(), now) => {
+            found.push(format!(
+                "{}: the newest snapshot, {}, {IN_FUTURE}",
+                newest.member, newest.name
+            ));
+        }
         (Some(newest), Some(schedule)) => match Missed::of(&schedule, newest.covers(), now) {
             Missed::More => found.push(MISSED_SEVERAL.to_owned()),
             Missed::One if all_answered => found.push(MISSED_ONE.to_owned()),

@@ -218,11 +218,12 @@ impl SimulatedPrograms for Idle {
     }
 }
 
-/// Creates hosts that each have a running etcd member, and a snapshot dated so far in the future that it is never overdue.
+/// Creates hosts that each have a running etcd member, and a snapshot that was just taken.
 fn members(addresses: &[&str]) -> Arc<machines::Machines<Idle>> {
     let machines = machines::Machines::<Idle>::new(addresses);
     let name = "prod.nightly.1".to_owned();
-    let manifest = Manifest { name, taken: 4_000_000_000, ..Manifest::empty() }.print().unwrap();
+    let taken = time::OffsetDateTime::from(std::time::SystemTime::now()).unix_timestamp();
+    let manifest = Manifest { name, taken, ..Manifest::empty() }.print().unwrap();
     for address in addresses {
         let host = machines.host(address);
         host.edit("/etc/systemd/system/etcd-prod.service", b"");

@@ -1,29 +1,29 @@
 //! The [`HostResource`] implementation of `ha_etcd_cluster`: plan, apply and state updates.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use host::Target;
 use planner::Kind;
 use planner::artifacts::Project;
-use planner::etcd::{Alarm, ClusterId, Observed, Refusal, Settings, warnings};
-use tfplugin::api::Planning;
+use planner::etcd::{ClusterId, Observed, Refusal, Settings, warnings};
+use tfplugin::api::{Context, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::model::{EtcdClusterModel, EtcdMemberModel, complete, has_same_settings, members, name};
+use super::model::{EtcdClusterModel, EtcdMemberModel, complete, has_same_settings, members};
 use super::refresh::refresh;
 use super::{
-    EtcdCluster, PrivateState, is_about_missing_host, outcome, remember, replacement, restore,
-    spec, step_plan, step_text,
+    EtcdCluster, PrivateState, is_about_missing_host, outcome, replacement, restore, spec,
+    step_plan, step_text,
 };
+use crate::actions::OwnedResource;
 use crate::actions::ca_rotation::{converge_with_rotation, repair_cas};
 use crate::actions::etcd::{
     Consumer, EtcdCluster as World, HostLayout, HostObservation, KIND, Restore, RestoreRequest,
     RunConfig, network_needs, preflight,
 };
 use crate::actions::health::Layer;
-use crate::actions::{OwnedResource, former_key};
 use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
 use crate::provider::{Client, Unresolved};
 use crate::shared::ca_settings::Known;
@@ -31,6 +31,7 @@ use crate::shared::certificates::certificate_spec;
 use crate::shared::etcd_access;
 use crate::shared::fleet::{HostSet, RunInputs, combined_warning};
 use crate::shared::health::Refreshed;
+use crate::shared::host_resource::instances::lost_hosts;
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
     differs_only_in_transport, is_edited, known, stopped_by_unreachable_hosts, unknown,
@@ -128,6 +129,7 @@ impl HostResource for EtcdCluster {
         found.extend(planned.verify_ca(before, &cas));
         found.extend(check_create_timeout::<Self>(before, &planned.timeouts));
         found.extend(replacement::check(before, planned, &change.private));
+        found.extend(restore::check_generation(before, planned, &change.private));
         let version = before.map(|it| &it.version);
         found.extend(warn_of_unverified_download(client, Project::Etcd, version, &planned.version));
         let desired = match spec::desired(planned) {
@@ -144,7 +146,6 @@ impl HostResource for EtcdCluster {
             Some(Ok(desired)) => desired,
         };
         let prior = change.prior.as_ref().map(|it| &it.state);
-        found.extend(restore::check_generation(prior, planned, &change.private));
         if let Some((steps, errors)) =
             restore::plan(client, prior, planned, &desired, &mut change.private)
         {
@@ -173,7 +174,11 @@ impl HostResource for EtcdCluster {
         found
     }
 
-    async fn preview(client: &Client, change: &Planning<OnHosts<Self>>) -> Diagnostics {
+    async fn preview(
+        client: &Client,
+        change: &Planning<OnHosts<Self>>,
+        _: &Context,
+    ) -> Diagnostics {
         restore::preview(client, change).await
     }
 
@@ -198,7 +203,9 @@ impl HostResource for EtcdCluster {
         private: &PrivateState,
         id: &str,
     ) -> Result<RunInputs<RunConfig, HostLayout, Option<RestoreRequest>>, Unresolved> {
-        let desired = known::<Self, _>(spec::desired(wanted))?;
+        let lost_hosts = Value::Known(lost_hosts::<Self>(prior, wanted));
+        let desired =
+            known::<Self, _>(spec::desired(&EtcdClusterModel { lost_hosts, ..wanted.clone() }))?;
         let all = [Some(wanted), prior].into_iter().flatten();
         let begun = private.begun.parts::<EtcdMemberModel>();
         let HostSet { layouts, targets, locations } = HostSet::out(
@@ -221,7 +228,8 @@ impl HostResource for EtcdCluster {
             let (version, address) = (it.version.parse().ok()?, it.address);
             Some((key.clone(), Settings { version, address, is_current: it.is_current && is_same }))
         });
-        let known_id = u64::from_str_radix(&wanted.cluster_id.or_default(), 16).ok();
+        let cluster_id =
+            |it: &EtcdClusterModel| u64::from_str_radix(&it.cluster_id.or_default(), 16).ok();
         let cluster = wanted.name.or_default();
         let is_new = prior.is_none() && wanted.id.known().is_none();
         let called = format!("etcd-{cluster}").parse();
@@ -236,7 +244,8 @@ impl HostResource for EtcdCluster {
             )
             .ok_or_else(unknown::<Self>)?,
             own: OwnedResource::new(KIND, &cluster, id, is_new, applied(wanted)),
-            known: known_id.map(ClusterId),
+            known: cluster_id(wanted).map(ClusterId),
+            previous: prior.and_then(cluster_id).map(ClusterId),
             clients_trust_new_ca: wanted.clients_trust_new_ca.or_default(),
             generation: restore::last_generation(prior.or((!is_new).then_some(wanted))),
             last: last.collect(),
@@ -263,6 +272,10 @@ impl HostResource for EtcdCluster {
 
     fn owner(run_config: &RunConfig) -> &OwnedResource {
         &run_config.own
+    }
+
+    fn cluster_hosts(inputs: &InputsOf<Self>) -> Option<Vec<Target>> {
+        Some(inputs.targets.values().cloned().collect())
     }
 
     fn approved(
@@ -335,36 +348,10 @@ impl HostResource for EtcdCluster {
 
     fn private_state(
         run_result: &RunResult,
-        mut private: PrivateState,
+        private: PrivateState,
         states: &[&EtcdClusterModel],
     ) -> PrivateState {
-        private.host_key_pins.take(&run_result.locations, &run_result.shown);
-        let cluster = run_result.observed.as_ref().and_then(|it| it.cluster.as_ref());
-        if let Some(state) = states.first() {
-            remember(
-                &mut private,
-                state,
-                (&run_result.observations, &run_result.locations),
-                (cluster, &BTreeSet::new()),
-            );
-        }
-        replacement::forget_repaired(&mut private, run_result);
-        private.is_full &= cluster.is_none_or(|it| it.has_alarm(Alarm::NoSpace));
-        let parts = states.iter().map(|it| applied(*it).remove("members").unwrap_or_default());
-        private.begun.after(
-            &parts.collect::<Vec<_>>(),
-            &run_result.locations,
-            &run_result.observations,
-        );
-        let all = || states.iter().flat_map(|it| members(it));
-        let begun = private.begun.parts::<EtcdMemberModel>();
-        let hosts = all().chain(&begun).filter_map(|(_, it)| it.host.known());
-        private.host_key_pins.retain(hosts);
-        // Keep the entry of a member's former host until a run completes.
-        let is_over = run_result.stopped.is_none();
-        let had = |key: &str, it: &str| name(key).is_some_and(|key| former_key(&key) == it);
-        private.last.retain(|it, _| all().any(|(key, _)| key == it || !is_over && had(key, it)));
-        private
+        outcome::private_state(run_result, private, states)
     }
 
     fn update_hosts(

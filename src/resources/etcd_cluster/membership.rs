@@ -1,6 +1,6 @@
 //! The cluster's member list where it differs from the state, as after an interrupted apply. A refresh records it for the next plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use planner::etcd::{
     Cluster, Data, Facts, HealthIssue, Host, Member, MemberId, Observed, PeerUrl, Status, Unit,
@@ -75,6 +75,12 @@ impl Listed {
     /// Returns true unless the member with this key is known to be a learner or missing from the cluster.
     pub(super) fn has_vote(&self, key: &str) -> bool {
         self.0.is_empty() || self.0.values().any(|it| !it.is_learner && it.is_of(key))
+    }
+
+    /// Returns the names of the voters that belong to none of these keys.
+    pub(super) fn other_voters(&self, keys: &[&str]) -> BTreeSet<String> {
+        let is_other = |it: &Entry| !it.is_learner && !keys.iter().any(|key| it.is_of(key));
+        self.0.iter().filter(|(_, it)| is_other(it)).map(|(id, it)| it.label(*id)).collect()
     }
 
     /// Returns the drift lines for members that are missing or not yet promoted, and for leftover learners.

@@ -1,14 +1,53 @@
-//! The values and members to store after an apply, and the warnings after a destroy.
+//! The values, members and private state to store after an apply, and the warnings after a destroy.
 
-use planner::etcd::{Host, Observed, Warning};
+use std::collections::BTreeSet;
+
+use planner::etcd::{Alarm, Host, Observed, Warning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::value::Value;
 
-use super::model::{EtcdClusterModel, name};
-use super::{EtcdCluster, spec};
+use super::model::{EtcdClusterModel, EtcdMemberModel, members, name};
+use super::{EtcdCluster, PrivateState, remember, replacement, spec};
 use crate::actions::etcd::HostObservation;
+use crate::actions::former_key;
 use crate::shared::host_resource::instances::record_instance;
 use crate::shared::host_resource::{ResultOf, join, uncleaned_host_warnings};
+use crate::shared::recorded_config::applied;
+
+/// Returns the private state after a run.
+pub(super) fn private_state(
+    run_result: &ResultOf<EtcdCluster>,
+    mut private: PrivateState,
+    states: &[&EtcdClusterModel],
+) -> PrivateState {
+    private.host_key_pins.take(&run_result.locations, &run_result.shown);
+    let cluster = run_result.observed.as_ref().and_then(|it| it.cluster.as_ref());
+    if let Some(state) = states.first() {
+        remember(
+            &mut private,
+            state,
+            (&run_result.observations, &run_result.locations),
+            (cluster, &BTreeSet::new()),
+        );
+    }
+    replacement::forget_repaired(&mut private, run_result);
+    private.is_full &= cluster.is_none_or(|it| it.has_alarm(Alarm::NoSpace));
+    let parts = states.iter().map(|it| applied(*it).remove("members").unwrap_or_default());
+    private.begun.after(
+        &parts.collect::<Vec<_>>(),
+        &run_result.locations,
+        &run_result.observations,
+    );
+    let all = || states.iter().flat_map(|it| members(it));
+    let begun = private.begun.parts::<EtcdMemberModel>();
+    let hosts = all().chain(&begun).filter_map(|(_, it)| it.host.known());
+    private.host_key_pins.retain(hosts);
+    // Keep the entry of a member's former host until a run completes.
+    let is_over = run_result.stopped.is_none();
+    let had = |key: &str, it: &str| name(key).is_some_and(|key| former_key(&key) == it);
+    private.last.retain(|it, _| all().any(|(key, _)| key == it || !is_over && had(key, it)));
+    private
+}
 
 /// Copies the computed attributes from what the run has observed.
 pub(super) fn update_computed(run_result: &ResultOf<EtcdCluster>, state: &mut EtcdClusterModel) {

@@ -5,9 +5,9 @@ use tfplugin::diagnostics::Diagnostic;
 use tfplugin::value::Value;
 
 use super::model::{EtcdClusterModel, keys, members};
-use super::{EtcdCluster, PrivateState, access, degraded, imported, remember};
+use super::{EtcdCluster, PrivateState, access, consistency, degraded, imported, remember};
 use crate::actions::etcd::{
-    HostObservation, drift, find_damaged_members, has_moved_member, health_issues, is_full,
+    DataCheck, HostObservation, check_data, drift, has_moved_member, health_issues, is_full,
     observe_all, query_cluster, query_health,
 };
 use crate::actions::is_former;
@@ -29,7 +29,11 @@ pub(super) async fn refresh(
         query_health(fleet, &layouts, &run_config),
         query_cluster(fleet, &access)
     );
-    let damaged = Box::pin(find_damaged_members(fleet, &access, &layouts, &observations)).await;
+    let has_alarm = cluster.as_ref().is_some_and(|it| it.has_alarm(Alarm::Corrupt));
+    let is_suspect = has_alarm || consistency::is_suspect(private);
+    let DataCheck { cluster: compared, damaged } =
+        Box::pin(check_data(fleet, &access, &layouts, &observations, is_suspect)).await;
+    let cluster = compared.or(cluster);
     let rebuildable = damaged.iter().filter(|(_, refusal)| refusal.is_none());
     let rebuildable = rebuildable.map(|(key, _)| key.clone()).collect();
     remember(private, state, (&observations, &locations), (cluster.as_ref(), &rebuildable));
@@ -37,7 +41,8 @@ pub(super) async fn refresh(
     layouts.retain(|key, _| !is_former(key));
     unchecked.retain(|key, _| !is_former(key));
     health.retain(|key, _| !is_former(key));
-    private.has_quorum = health.values().flatten().any(|it| it.problem().is_none());
+    private.has_quorum =
+        cluster.is_some() || health.values().flatten().any(|it| it.problem().is_none());
     private.unreachable = unchecked.keys().cloned().collect();
     let unhealthy =
         health.iter().filter(|it| it.1.as_ref().is_none_or(|it| it.problem().is_some()));
@@ -51,6 +56,7 @@ pub(super) async fn refresh(
     drifts.extend(private.is_full.then(|| {
         "the storage quota is exhausted, so the cluster refuses writes (NOSPACE)".to_owned()
     }));
+    drifts.extend(consistency::drift(private));
     let keys = keys(state);
     drifts.extend(private.listed.drift(&keys));
     drifts.extend(left);
@@ -60,10 +66,11 @@ pub(super) async fn refresh(
     imported::fill_from_hosts(state, &observations);
 
     let mut issues = health_issues(&run_config, &layouts, &observations, &health);
-    // A corrupt member that an apply can replace is in `drift` already.
-    if lost.is_none() && cluster.is_some_and(|it| it.has_alarm(Alarm::Corrupt)) {
+    // The comparison of the hashes gives a more precise message.
+    if lost.is_none() && has_alarm {
         issues.retain(|it| *it != HealthIssue::Corrupt);
     }
+    issues.extend(private.consistency.issue());
     let refused = || damaged.iter().filter_map(|(key, it)| Some((layouts.get(key)?, it.clone()?)));
     issues.extend(refused().map(|(layout, it)| HealthIssue::Damaged(layout.name.clone(), it)));
     Refreshed {

@@ -6,56 +6,84 @@ use planner::etcd::quorum;
 use planner::name::List;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
+use tfplugin::value::Value;
 
 use super::degraded::DegradedMember;
-use super::model::{EtcdClusterModel, keys, members};
-use super::{EtcdCluster, PrivateState, restore};
-use crate::shared::host_resource::ResultOf;
-use crate::shared::host_resource::instances::{Tolerance, old_machines};
+use super::model::{EtcdClusterModel, EtcdMemberModel, keys, members};
+use super::{EtcdCluster, PrivateState, consistency, restore};
+use crate::shared::host_resource::instances::{gone_machines, old_machines};
+use crate::shared::host_resource::{ResultOf, Tolerance};
 
-/// Refuses a plan that replaces too many machines, and warns about members whose replacement would go unnoticed.
+/// The title of the errors for a plan that would lose the quorum.
+pub(super) const TITLE: &str = "Replacing these machines would lose the etcd quorum";
+
+/// Refuses a plan that destroys too many machines, and warns about the machines that it cannot check.
 pub(super) fn check(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
     private: &PrivateState,
 ) -> Diagnostics {
     let Some(prior) = prior else { return Diagnostics::new() };
-    refuse_quorum_loss(prior, planned, private)
+    let tolerance = tolerance(prior, planned, private);
+    refuse_quorum_loss(prior, planned, &tolerance)
+        .or_else(|| consistency::refuse_change(prior, planned, private))
         .into_iter()
+        .chain(tolerance.warn_of_leaving::<EtcdCluster>(prior, planned, "etcd loses its quorum"))
         .chain(warn_of_unknown_addresses(prior, planned))
         .collect()
 }
 
-fn refuse_quorum_loss(
+/// Returns the failures that the cluster tolerates, and those that the last refresh has found.
+pub(super) fn tolerance(
     prior: &EtcdClusterModel,
     planned: &EtcdClusterModel,
     private: &PrivateState,
-) -> Option<Diagnostic> {
-    if restore::raises_generation(Some(prior), planned) == Some(true) {
-        return None;
-    }
+) -> Tolerance {
     let all = keys(prior);
     let is_empty = |key: &str| {
         !private.listed.has_vote(key) || private.degraded.get(key) == Some(&DegradedMember::Blank)
     };
-    let (size, failures) = (all.len(), all.len().saturating_sub(quorum(all.len())));
-    let tolerance = Tolerance {
+    let mut unrecorded = private.listed.other_voters(&all);
+    let voters = all.iter().filter(|it| private.listed.has_vote(it)).count() + unrecorded.len();
+    // A host without a vote counts as failed, although the quorum does not need it.
+    let failures = (all.len() + unrecorded.len()).saturating_sub(quorum(voters));
+    // The state has no ID for these members, so assume that they have one if the others do.
+    let id =
+        |it: &EtcdMemberModel| it.host.known().map_or(Value::Unknown, |it| it.instance_id.clone());
+    let has_ids = members(prior).any(|(_, it)| id(it).is_known());
+    let stays = |key: &String| members(planned).any(|it| it.0 == key && !id(it.1).is_unknown());
+    unrecorded.retain(|it| has_ids && !stays(it));
+    let disputed = private.consistency.dispute.iter().flatten();
+    let unhealthy = private.unhealthy.iter().chain(private.degraded.keys()).chain(disputed);
+    Tolerance {
         failures,
         empty: all.into_iter().filter(|it| is_empty(it)).map(str::to_owned).collect(),
         unreachable: private.unreachable.clone(),
-        unhealthy: private.unhealthy.iter().chain(private.degraded.keys()).cloned().collect(),
+        unhealthy: unhealthy.cloned().collect(),
         lost_hosts: planned.lost_hosts.or_default(),
-    };
+        unrecorded,
+    }
+}
+
+/// Refuses the loss of the quorum without a restore. `restore::guard` checks a restore.
+fn refuse_quorum_loss(
+    prior: &EtcdClusterModel,
+    planned: &EtcdClusterModel,
+    tolerance: &Tolerance,
+) -> Option<Diagnostic> {
+    if restore::raises_generation(Some(prior), planned) == Some(true) {
+        return None;
+    }
     let excess = tolerance.excess::<EtcdCluster>(prior, planned)?;
-    let detail = format!(
-        "{excess} The cluster tolerates the failure of {failures} of its {size} members, and Terraform destroys machines before the provider can move their data."
-    );
-    let advice = if failures == 0 {
-        "Grow the cluster to three members first, or set `restore` to restore a snapshot on the new machines."
+    let detail = format!("{excess} Too few members would remain for a quorum.");
+    let advice = if !tolerance.unrecorded.is_empty() {
+        "An interrupted apply has added members that the state does not have. Apply that configuration again first."
+    } else if tolerance.failures == 0 {
+        "Grow the cluster to three members first, or set `restore` to a snapshot in a `store` or a `file`."
     } else {
-        "Repair unhealthy members first, and replace one machine in each apply. To replace more at once, set `restore`."
+        "Repair unhealthy members first, and replace or remove one machine in each apply. To replace more at once, set `restore` to a snapshot in a `store` or a `file`."
     };
-    let error = Diagnostic::error("Replacing these machines would lose the etcd quorum", detail);
+    let error = Diagnostic::error(TITLE, detail);
     Some(error.at(Path::root("members")).hint(advice).hint(Tolerance::HINT))
 }
 
@@ -93,12 +121,17 @@ pub(super) fn expected(
     let voters = replaced.filter(|it| private.listed.has_vote(it));
     let mut expected = private.clone();
     expected.degraded.extend(voters.map(|it| (it, DegradedMember::Blank)));
+    // The other gone machines have no successor at their key or address.
+    let gone = gone_machines::<EtcdCluster>(prior, planned).into_iter();
+    expected.unreachable.extend(gone.filter(|it| !expected.degraded.contains_key(it)));
     expected
 }
 
 /// Forgets the failures of the members that a completed run has observed, because the next plan may skip the refresh.
 pub(super) fn forget_repaired(private: &mut PrivateState, run_result: &ResultOf<EtcdCluster>) {
     if run_result.stopped.is_none() {
+        private.degraded.retain(|_, it| *it != DegradedMember::Corrupt);
+        private.consistency.dispute.clear();
         let failed: [&mut BTreeSet<String>; 2] = [&mut private.unreachable, &mut private.unhealthy];
         for keys in failed {
             keys.retain(|it| !run_result.observations.contains_key(it));

@@ -1,15 +1,16 @@
 //! The `restore` attribute of `ha_etcd_cluster`: its schema, validation and plan.
 
+mod guard;
 mod source;
 mod warnings;
 
 use std::collections::BTreeMap;
 
 use planner::Kind;
-use planner::etcd::Desired;
 use planner::etcd::restore::{
     Clients, MAX_GENERATION, Observed, Refusal, Step, Subject, Wanted, next, predict,
 };
+use planner::etcd::{Desired, Name};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
 use tfplugin::model::configured;
@@ -27,6 +28,7 @@ use crate::provider::{Client, Unresolved};
 use crate::shared::explain::refused;
 use crate::shared::host::{HostModel, target};
 use crate::shared::host_resource::HostResource as _;
+use crate::shared::host_resource::instances::gone_machines;
 use crate::shared::import::import_command;
 
 model! {
@@ -38,6 +40,9 @@ model! {
         /// Source of the data: `snapshot`, or `survivor` for the most recent data among the surviving members. With `survivor`, writes
         /// that only the lost members had are lost.
         from: Value<String> = optional().default("snapshot").check(one_of(&["snapshot", "survivor"])),
+        /// Key of the member whose data is kept, with `from = "survivor"`. Required if the members have different data and no majority
+        /// agrees. The data of the other members is set aside, so `discard_current_data` is not needed.
+        member: Value<String> = optional().check(text("a key of `members`", |it| it.parse::<Name>().is_ok())),
         /// Name of an entry in the provider's `object_stores`. The first host that can reach the store downloads the snapshot, and
         /// receives the credentials only for that download. Set exactly one of `store`, `file` and `directory`.
         store: Value<String> = optional(),
@@ -49,7 +54,8 @@ model! {
         /// Directory on the hosts in which an `ha_etcd_backup` stores its snapshots.
         directory: Value<String> = optional().check(text("an absolute path", |it| it.starts_with('/') && !it.ends_with('/'))),
         /// Name of a snapshot in `store` or `directory`, the exact name of another tool's file there, or `latest` for the newest
-        /// verified snapshot. `latest` skips damaged snapshots, and warnings of the plan and the apply name the snapshot that is used.
+        /// verified snapshot. `latest` skips damaged snapshots and those that were taken under a CORRUPT alarm. Warnings of the plan and
+        /// the apply name the snapshot that is used.
         snapshot: Value<String> = optional().default("latest").check(text("a name without `/`", |it| !it.is_empty() && !it.contains('/'))),
         /// Allows a snapshot of another cluster: set it to `cluster_resource` from the snapshot's manifest. By default, a restore
         /// accepts only snapshots of this cluster and of the clusters that it was created from.
@@ -80,6 +86,13 @@ pub(super) fn check(model: &EtcdClusterModel) -> Diagnostics {
     let error = |name, detail: &str| {
         Diagnostics::from(Diagnostic::error("Invalid restore source", detail).at(at(name)))
     };
+    if restore.member.is_known() && !restore.from.is_unknown() && restore.from != "survivor".into()
+    {
+        return error(
+            "member",
+            "`member` applies only to `from = \"survivor\"`. Set that, or remove `member`.",
+        );
+    }
     let sources =
         [("store", &restore.store), ("file", &restore.file), ("directory", &restore.directory)];
     // An unknown value may turn out to be null.
@@ -204,7 +217,8 @@ fn wanted(
     Some(Wanted {
         generation: generation(restore)?,
         source: written.to_string(),
-        is_from_survivor: matches!(written, ConfiguredSource::Survivor),
+        is_from_survivor: matches!(written, ConfiguredSource::Survivor(_)),
+        member: restore.member.known().and_then(|it| it.parse().ok()),
         discards: *restore.discard_current_data.known()?,
         clients_stopped: *restore.clients_stopped.known()?,
         resource: match &restore.cluster_resource {
@@ -229,8 +243,13 @@ pub(super) fn request(
     else {
         return Ok(None);
     };
+    let gone = gone_machines::<EtcdCluster>(prior, planned);
+    let gone = prior.into_iter().flat_map(members).filter(|it| gone.contains(it.0));
+    let at = Path::root("members");
+    let gone = gone.filter_map(|(key, it)| target(it.host.known()?, key, &at, client, None).ok());
     Ok(Some(RestoreRequest {
         wanted,
+        destroyed: gone.collect(),
         source: written.source(client)?,
         // Only the snapshot shows whether an identity is needed.
         identity: client.recovery_identity().ok().cloned(),
@@ -261,7 +280,7 @@ pub(super) fn plan(
     let is_begun = wanted.generation <= private.restored;
     // An interrupted restore may have brought about the quorum by moving members to their new addresses. The apply checks this.
     let may_be_own = wanted.is_from_survivor && moves::changes_address(prior, desired);
-    let has_quorum = private.has_quorum && !is_begun && !may_be_own;
+    let has_quorum = has_usable_quorum(private, &wanted) && !is_begun && !may_be_own;
     let (steps, approved, refusal) = step_plan(prior, planned, desired, &wanted, has_quorum);
     private.approved = approved;
     let error = refusal.map(|it| match (&it, import_hint(planned)) {
@@ -336,6 +355,11 @@ pub(super) fn consumer_fleet(
     let lock = format!("{}-{}", control_plane::KIND, consumer.name);
     let failures = failures.of(&format!("the control plane {:?}", consumer.name));
     Some(Fleet::new(std::sync::Arc::clone(&client.hosts), targets, &lock).reporting_to(failures))
+}
+
+/// Returns true if the last refresh found a quorum. A quorum does not count if its members disagree and the user has chosen one of them.
+fn has_usable_quorum(private: &PrivateState, wanted: &Wanted) -> bool {
+    private.has_quorum && (wanted.member.is_none() || private.consistency.dispute.is_empty())
 }
 
 /// Converts a refusal into an error at the attribute that it concerns.

@@ -32,6 +32,9 @@ pub(super) fn step_plan(
         let quota = prior.and_then(|it| it.quota_backend_bytes.known().copied());
         exhaust(cluster, quota.unwrap_or(desired.quota));
     }
+    if let Some(cluster) = observed.cluster.as_mut().filter(|_| private.consistency.has_alarm) {
+        cluster.alarms.insert((MemberId(0), Alarm::Corrupt));
+    }
     let apply = |it: &mut Observed, step: &Step| predict(desired, it, step);
     let predict_steps = |start: Observed| steps_of(start, |it| next(desired, it), apply);
     let mut start = observed.clone();
@@ -193,7 +196,8 @@ pub(super) fn early_refusal(
         _ => None,
     };
     let size = planned.members.known().map(BTreeMap::len).filter(|it| it.is_multiple_of(2));
-    let even = size.filter(|_| prior.is_none()).map(Refusal::EvenStart);
+    let is_new = prior.is_none() || super::restore::raises_generation(prior, planned) == Some(true);
+    let even = size.filter(|_| is_new).map(Refusal::EvenStart);
     error.map(Refusal::Version).or(even)
 }
 
@@ -203,7 +207,7 @@ fn with_degraded(
     degraded: &degraded::Found,
 ) -> (Observed, BTreeSet<String>) {
     let Some(cluster) = &mut observed.cluster else { return (observed, BTreeSet::new()) };
-    let mut keys = BTreeSet::new();
+    let (mut keys, mut corrupt) = (BTreeSet::new(), BTreeSet::new());
     for (key, degraded) in degraded {
         let Some(member) = cluster.members.iter_mut().find(|it| it.name == *key) else { continue };
         let id = member.id;
@@ -226,9 +230,12 @@ fn with_degraded(
         }
         match degraded {
             DegradedMember::Blank | DegradedMember::Damaged => member.status = None,
-            DegradedMember::Corrupt => drop(cluster.alarms.insert((id, Alarm::Corrupt))),
+            DegradedMember::Corrupt => drop(corrupt.insert(id)),
         }
     }
+    let intact =
+        cluster.members.iter().map(|it| it.id).filter(|it| !corrupt.contains(it)).collect();
+    cluster.hashes = Hashes::grouped([intact, corrupt]);
     elect_leader(cluster);
     (observed, keys)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use host::Target;
 use planner::Kind;
 use planner::load_balancer::{Facts, Node, Observed, Refusal};
 use planner::name::{List, Name};
@@ -24,6 +25,7 @@ use crate::provider::{Client, Unresolved};
 use crate::shared::fleet::{HostSet, RunInputs};
 use crate::shared::health::Refreshed;
 use crate::shared::host_key_pins::Locations;
+use crate::shared::host_resource::instances::lost_hosts;
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
     join, known,
@@ -127,7 +129,9 @@ impl HostResource for LoadBalancer {
         private: &PrivateState,
         id: &str,
     ) -> Result<RunInputs<RunConfig, HostLayout>, Unresolved> {
-        let desired = known::<Self, _>(spec::desired(wanted))?;
+        let lost_hosts = Value::Known(lost_hosts::<Self>(prior, wanted));
+        let desired =
+            known::<Self, _>(spec::desired(&LoadBalancerModel { lost_hosts, ..wanted.clone() }))?;
         let all = [Some(wanted), prior].into_iter().flatten();
         let begun = private.begun.parts::<BalancerNodeModel>();
         let HostSet { layouts, targets, locations } = HostSet::out(
@@ -166,6 +170,10 @@ impl HostResource for LoadBalancer {
 
     fn owner(run_config: &RunConfig) -> &OwnedResource {
         &run_config.own
+    }
+
+    fn cluster_hosts(inputs: &InputsOf<Self>) -> Option<Vec<Target>> {
+        Some(inputs.targets.values().cloned().collect())
     }
 
     fn approved(

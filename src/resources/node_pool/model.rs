@@ -32,7 +32,7 @@ model! {
         /// ID of the pool. It is assigned at creation and stored on the hosts.
         id: Value<String> = computed(),
         /// Name of the pool, unique in the cluster. Each node has it in the label `node-restriction.kubernetes.io/ha-pool`.
-        name: Value<String> = required().refuses_change().check(text("1 to 40 lower-case letters, digits and `-`, with no `-` at the start or end", |it| it.parse::<ClusterName>().is_ok())),
+        name: Value<String> = required().changes("the pool is renamed, and no pod is evicted").check(text("1 to 40 lower-case letters, digits and `-`, with no `-` at the start or end", |it| it.parse::<ClusterName>().is_ok())),
         /// The control plane to join: the `access` attribute of an `ha_control_plane`.
         control_plane: Value<ControlPlaneAccessModel> = required().from_resource().changes("if the endpoint or the CA changes, nodes are drained and restarted; after an etcd restore, Node objects and add-ons are repaired"),
         /// Version of the kubelets. Its minor version must be that of the control plane, or at most three older.

@@ -1,5 +1,7 @@
 //! Conversion of a node pool's configuration into the inputs of the planner and the actions.
 
+use std::collections::BTreeSet;
+
 use formats::node::CLOUD_LABEL;
 use planner::artifacts::Project;
 use planner::node_pool::node::{NodeRegistration, Registration, Taint};
@@ -76,6 +78,7 @@ pub(super) fn run_config(
     client: &Client,
     model: &NodePoolModel,
     own: OwnedResource,
+    former_names: BTreeSet<String>,
 ) -> Result<RunConfig, Unresolved> {
     let desired = desired(model).ok_or_else(unknown::<NodePool>)?;
     let kubelet = model.kubelet.or_default();
@@ -90,6 +93,7 @@ pub(super) fn run_config(
             registry: model.registry.or_default(),
         },
         registration: registration(model),
+        former_names,
         packages: model.packages.known().cloned(),
         images: model
             .image_archives

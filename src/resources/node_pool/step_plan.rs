@@ -10,7 +10,7 @@ use planner::node_pool::{
 use super::model::{NodePoolModel, nodes};
 use super::{Need, NodePool, spec};
 use crate::engine::{StepPlan, steps_of};
-use crate::shared::host_resource::instances::new_machines;
+use crate::shared::host_resource::instances::{gone_machines, new_machines};
 use crate::shared::hosts::{is_machine_known, written_address};
 
 /// Predicts the steps, assuming that every host answers and that the control plane has the pool's version. Returns `None` while a
@@ -22,6 +22,7 @@ pub(super) fn step_plan(
 ) -> Option<StepPlan<Step, Refusal>> {
     let desired = spec::desired(planned)?;
     let replaced = new_machines::<NodePool>(prior, planned);
+    let gone = gone_machines::<NodePool>(prior, planned);
     let (nothing, mut observed) = (NodePoolModel::default(), Observed::default());
     let prior = prior.unwrap_or(&nothing);
     let [was, is] = [prior, planned].map(|it| it.control_plane.or_default());
@@ -35,11 +36,12 @@ pub(super) fn step_plan(
         == (&planned.network_addons, &planned.kube_proxy, &planned.version);
     let has_same_labels = (&prior.labels, &prior.taints, &prior.cloud_provider)
         == (&planned.labels, &planned.taints, &planned.cloud_provider);
-    let objects = if has_same_cluster && has_same_addons && !is_restored {
-        Progress::Done
-    } else {
-        Progress::Pending
-    };
+    let objects =
+        if has_same_cluster && has_same_addons && !is_restored && prior.name == planned.name {
+            Progress::Done
+        } else {
+            Progress::Pending
+        };
     let mut cluster = Cluster {
         version: desired.version,
         free_ranges: usize::MAX,
@@ -66,6 +68,9 @@ pub(super) fn step_plan(
                 object.other_provider_id = node.provider_id.known().cloned();
             }
         }
+        // A machine that Terraform has destroyed can be neither drained nor cleaned up.
+        let is_gone = now.is_none() && gone.contains(key);
+        object.is_alive &= !is_gone;
         cluster.nodes.insert(name.clone(), object);
         // A new machine at the same address is empty, and takes over the Node object.
         if is_new_machine {
@@ -92,7 +97,7 @@ pub(super) fn step_plan(
             ..Facts::serving(machine)
         };
         if now.is_some() { &mut observed.hosts } else { &mut observed.former }
-            .insert(name, Some(facts));
+            .insert(name, (!is_gone).then_some(facts));
     }
     observed.cluster = Some(cluster);
     Some(steps_of(observed, |it| next(&desired, it), predict))

@@ -1,6 +1,7 @@
 //! The Terraform operations of a resource on hosts: create, read, update, delete and import.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use planner::health::Health;
 use planner::name::Name;
@@ -9,17 +10,16 @@ use tfplugin::api::{
     Wanted,
 };
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
-use tfplugin::model::Model as _;
-use tfplugin::value::{Datum, Value};
+use tfplugin::value::Value;
 
-use super::instances::new_machines;
+use super::instances::{lost_hosts, new_machines};
 use super::refresh::{
     check_after_apply, display_name, has_failed_process, refresh, update_inventory,
 };
 use super::{HostResource, InputsOf, Job, ResultOf, approve_for_all_hosts, is_edited, protects};
 use crate::actions::health::{Layer, Repairs};
 use crate::actions::{former_key, random_id};
-use crate::engine::{Run, Stopped, chain, converge};
+use crate::engine::{ClusterLock, Run, Stopped, chain, converge};
 use crate::provider::{Client, Ha, Unresolved};
 use crate::shared::explain::explain;
 use crate::shared::explain::run;
@@ -45,10 +45,15 @@ impl<R: HostResource> Resource for OnHosts<R> {
         R::validate(config)
     }
 
-    async fn plan(&self, client: &Client, change: &mut Planning<Self>, _: &Context) -> Diagnostics {
+    async fn plan(
+        &self,
+        client: &Client,
+        change: &mut Planning<Self>,
+        context: &Context,
+    ) -> Diagnostics {
         let mut found = R::plan(client, change);
         if !found.has_errors() {
-            found.extend(R::preview(client, change).await);
+            found.extend(R::preview(client, change, context).await);
         }
         let prior = change.prior.as_ref().map(|it| &it.state);
         let Some(prior) = prior.filter(|it| **it != change.planned) else { return found };
@@ -209,7 +214,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
             Err(unresolved) => return remains(state, private, unresolved.into_error().into()),
         };
         let approved = approve_for_all_hosts::<R>(&[R::REMOVAL_KIND], Some(&state));
-        let run = run(context, approved);
+        let run = Run { lock: cluster_lock::<R>(client, &inputs), ..run(context, approved) };
         let run_result =
             run_locked::<R>(client, inputs, Some(&state), None, &BTreeSet::new(), &run).await;
         if let Some(stopped) = &run_result.stopped {
@@ -265,10 +270,11 @@ async fn apply_plan<R: HostResource>(
     let inputs = R::resolve(client, &R::with_secrets(planned, config), prior, private, id)?;
     let keys = |model| R::hosts(model).map(|it| it.key);
     let mut awaited = new_members(prior.into_iter().flat_map(keys), keys(planned));
-    let run = run(context, R::approved(private, prior, planned));
-    for target in
-        lost_hosts::<R>(planned).iter().filter_map(|it| inputs.targets.get(&former_key(it)))
-    {
+    // A create stops no service, so the resources of a new cluster are created in parallel.
+    let lock = prior.and_then(|_| cluster_lock::<R>(client, &inputs));
+    let run = Run { lock, ..run(context, R::approved(private, prior, planned)) };
+    let lost = lost_hosts::<R>(prior, planned).into_iter().filter_map(|it| it.parse::<Name>().ok());
+    for target in lost.filter_map(|it| inputs.targets.get(&former_key(&it))) {
         client.hosts.expect_lost(target);
     }
     let replaced = new_machines::<R>(prior, planned);
@@ -280,13 +286,6 @@ async fn apply_plan<R: HostResource>(
     awaited.extend(replaced);
     let repairs = prior.filter(|it| has_drift::<R>(it)).and_then(|it| R::health_layer(client, it));
     Ok(run_locked::<R>(client, inputs, None, repairs, &awaited, &run).await)
-}
-
-/// Returns the names in `lost_hosts`, an attribute that every type on hosts has.
-fn lost_hosts<R: HostResource>(model: &R::Model) -> Vec<Name> {
-    let attributes = model.encode_object();
-    let names = attributes.get("lost_hosts").and_then(Datum::items).unwrap_or_default();
-    names.iter().filter_map(|it| it.as_str()?.parse().ok()).collect()
 }
 
 /// Returns true if `planned` differs from `prior` at most in state-only attributes.
@@ -308,6 +307,13 @@ fn has_drift<R: HostResource>(state: &R::Model) -> bool {
     R::drift(&mut state.clone()).known().is_none_or(|it| !it.is_empty())
 }
 
+fn cluster_lock<R: HostResource>(
+    client: &Client,
+    inputs: &InputsOf<R>,
+) -> Option<Arc<ClusterLock>> {
+    Some(Arc::new(ClusterLock::new(Arc::clone(&client.hosts), R::cluster_hosts(inputs)?)))
+}
+
 /// Locks the hosts and performs one run. The frozen and disabled services of `repairs` are repaired first.
 async fn run_locked<R: HostResource>(
     client: &Client,
@@ -321,7 +327,10 @@ async fn run_locked<R: HostResource>(
     let id = R::owner(&run_config).id.clone();
     let mut fleet = match locked(client, targets, R::owner(&run_config), awaited, run).await {
         Ok(fleet) => fleet,
-        Err(stopped) => return ResultOf::<R>::nothing(id, stopped),
+        Err(stopped) => {
+            run.release_lock().await;
+            return ResultOf::<R>::nothing(id, stopped);
+        }
     };
     if let Some(layer) = repairs {
         let mut repairs = Repairs::new(&mut fleet, &R::owner(&run_config).claim, &layer);
@@ -334,6 +343,7 @@ async fn run_locked<R: HostResource>(
     let done = R::converge(&mut fleet, job).await;
     let (shown, unusable) = (fleet.host_keys(), fleet.failures().all());
     fleet.release().await;
+    run.release_lock().await;
     match done {
         Ok(run_result) => RunResult { locations, shown, unusable, ..run_result },
         Err(stopped) => RunResult { unusable, ..ResultOf::<R>::nothing(id, stopped) },

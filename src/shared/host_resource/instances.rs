@@ -1,11 +1,11 @@
-//! Machines that are replaced outside the provider, which a change of `host.instance_id` announces.
+//! Machines that are replaced or destroyed outside the provider, which `host.instance_id` announces.
 //!
 //! Only a change from one ID to another, or to an unknown one, announces a replacement. Setting or removing the ID does not. The change
 //! never decides what is rebuilt: the planners decide that from their observations.
 
 use std::collections::BTreeSet;
 
-use planner::name::{List, Name};
+use planner::name::Name;
 use tfplugin::model::Model as _;
 use tfplugin::value::{Datum, Value};
 
@@ -38,6 +38,20 @@ impl Instance {
 
     fn has_location_of(&self, other: &Self) -> bool {
         self.location.is_some() && self.location == other.location
+    }
+
+    /// Returns true if this machine of `before` has an ID, and no entry of `now` is known to be the same machine.
+    fn is_gone(&self, before: &[Self], now: &[Self]) -> bool {
+        // Several hosts may share an ID, such as the version of their image. Such an ID cannot identify a renamed entry.
+        let is_unique = |all: &[Self]| all.iter().filter(|it| it.id == self.id).count() == 1;
+        let is_same = |it: &Self| {
+            if it.key == self.key || self.has_location_of(it) {
+                it.id.is_null() || it.id == self.id
+            } else {
+                it.id == self.id && is_unique(before) && is_unique(now)
+            }
+        };
+        self.id.is_known() && !now.iter().any(is_same)
     }
 
     /// Returns true if `others` has IDs under this key or at this location, and none of them is known to be the ID of this machine.
@@ -88,6 +102,45 @@ pub(crate) fn old_machines<R: HostResource>(
     differing_keys(&before, &now)
 }
 
+/// Returns the keys in `prior` whose machines and disks are assumed to be gone before the provider runs: they have an `instance_id`, and
+/// their entry is removed or their ID changes. Terraform destroys such a machine before it updates the resources that use it.
+///
+/// An unknown ID counts as changed, so the plan that Terraform makes during the apply finds no more keys than the first plan.
+pub(crate) fn gone_machines<R: HostResource>(
+    prior: Option<&R::Model>,
+    planned: &R::Model,
+) -> BTreeSet<String> {
+    let before = Instance::all(prior.into_iter().flat_map(R::hosts));
+    gone_keys(&before, &Instance::all(R::hosts(planned)))
+}
+
+fn gone_keys(before: &[Instance], now: &[Instance]) -> BTreeSet<String> {
+    before.iter().filter(|it| it.is_gone(before, now)).map(|it| it.key.clone()).collect()
+}
+
+/// Returns the keys in `prior` that have no `instance_id`, and whose address is no longer known to be in use. The plan cannot tell
+/// whether Terraform destroys these machines.
+pub(super) fn leaving_machines<R: HostResource>(
+    prior: &R::Model,
+    planned: &R::Model,
+) -> BTreeSet<String> {
+    let now = Instance::all(R::hosts(planned));
+    let leaves = |was: &Instance| was.id.is_null() && !now.iter().any(|it| was.has_location_of(it));
+    Instance::all(R::hosts(prior)).into_iter().filter(leaves).map(|it| it.key).collect()
+}
+
+/// Returns the hosts that a run does not wait for: those in `lost_hosts`, which every type on hosts has, and the
+/// [gone machines](gone_machines).
+pub(crate) fn lost_hosts<R: HostResource>(
+    prior: Option<&R::Model>,
+    planned: &R::Model,
+) -> BTreeSet<String> {
+    let attributes = planned.encode_object();
+    let names = attributes.get("lost_hosts").and_then(Datum::items).unwrap_or_default();
+    let names = names.iter().filter_map(|it| Some(it.as_str()?.to_owned()));
+    names.chain(gone_machines::<R>(prior, planned)).collect()
+}
+
 /// Returns the locations at which a desired host is another machine than before. `hosts` lists the desired hosts first.
 pub(crate) fn reused_locations<'a>(
     hosts: impl Iterator<Item = (&'a String, &'a Value<HostModel>)>,
@@ -117,66 +170,6 @@ pub(crate) fn record_instance(host: &mut Value<HostModel>, planned: &Value<HostM
     }
 }
 
-/// The number of hosts that a resource can lose, and the hosts that had failed at the last refresh.
-pub(crate) struct Tolerance {
-    pub(crate) failures: usize,
-    /// The hosts that were observed to hold nothing that the resource needs.
-    pub(crate) empty: BTreeSet<String>,
-    pub(crate) unreachable: BTreeSet<String>,
-    pub(crate) unhealthy: BTreeSet<String>,
-    /// The attribute `lost_hosts`. It counts only for hosts that are unreachable.
-    pub(crate) lost_hosts: BTreeSet<String>,
-}
-
-impl Tolerance {
-    /// The advice for a refused plan that does not really destroy the machines.
-    pub(crate) const HINT: &str = "If the old machines are already gone, name them in `lost_hosts`. If the machines stay and only their IDs change, remove `instance_id`, apply, and set it again.";
-
-    /// Returns a sentence that names the failing hosts, if the plan replaces more machines than the resource tolerates.
-    ///
-    /// Terraform destroys machines before it applies the resource, so only the plan can prevent the loss. The second plan, during the
-    /// apply, accepts all that the first one did, because an unknown ID counts as changed.
-    pub(crate) fn excess<R: HostResource>(
-        &self,
-        prior: &R::Model,
-        planned: &R::Model,
-    ) -> Option<String> {
-        let replaced: Vec<_> = old_machines::<R>(Some(prior), planned).into_iter().collect();
-        let is_gone = |key: &String| {
-            self.empty.contains(key)
-                || self.unreachable.contains(key) && self.lost_hosts.contains(key)
-        };
-        let at_risk: Vec<_> = replaced.iter().filter(|it| !is_gone(it)).collect();
-        // After an interrupted apply, the new machine has a known ID, and the refresh rejects its host key.
-        let now = Instance::all(R::hosts(planned));
-        let is_replaced_already = |key: &String| {
-            self.unreachable.contains(key)
-                && now.iter().any(|it| it.key == *key && it.id.is_known())
-        };
-        // A refusal would save nothing, and would block the repair of the other hosts.
-        if at_risk.len() <= self.failures && at_risk.iter().all(|it| is_replaced_already(it)) {
-            return None;
-        }
-        let failed = [&self.empty, &self.unreachable, &self.unhealthy];
-        let others: Vec<_> = R::hosts(prior)
-            .map(|it| it.key.to_owned())
-            .filter(|key| !replaced.contains(key) && failed.iter().any(|it| it.contains(key)))
-            .collect();
-        if replaced.len() + others.len() <= self.failures {
-            return None;
-        }
-        let also = if others.is_empty() {
-            String::new()
-        } else {
-            format!(", and the last refresh found {} unhealthy or unreachable", List(&others))
-        };
-        Some(format!(
-            "`host.instance_id` of {} changes or is not known yet{also}.",
-            List(&replaced)
-        ))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -193,6 +186,29 @@ mod tests {
             (it[..1].to_owned(), Value::Known(host))
         };
         text.split(' ').map(entry).collect()
+    }
+
+    #[test]
+    fn finds_gone_machines() {
+        for (before, after, expected) in [
+            ("a1x b2y", "a1x b2y", ""),
+            ("a1x b2y", "a1x", "b"),
+            ("a1x b2y", "a1? c3?", "a b"),
+            ("a1x b2y", "a1x b2z", "b"),
+            ("a1x b2y", "a1 b2", ""),
+            ("a1 b2", "a1?", ""),
+            // A renamed key with the same ID, also at another address.
+            ("a1x b2y", "c1x d3y", ""),
+            // A shared ID does not show that c is the machine of b.
+            ("a1x b2x", "a1x c3x", "b"),
+            ("a1x b2x", "a1x c2x", ""),
+        ] {
+            let [old, new] = [before, after].map(|all| {
+                hosts(all).iter().map(|(key, host)| Instance::new(key, host)).collect::<Vec<_>>()
+            });
+            let found: Vec<_> = gone_keys(&old, &new).into_iter().collect();
+            assert_eq!(found.join(" "), expected, "{before} to {after}");
+        }
     }
 
     #[test]

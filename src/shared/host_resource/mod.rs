@@ -4,15 +4,17 @@ mod crud;
 mod diagnostics;
 pub(crate) mod instances;
 mod refresh;
+mod tolerance;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::future::Future;
 
+use host::Target;
 use planner::Kind;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tfplugin::api::{ImportKey, Planning};
+use tfplugin::api::{Context, ImportKey, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model::Model;
 use tfplugin::path::Path;
@@ -26,6 +28,7 @@ pub(crate) use self::diagnostics::{
     check_create_timeout, known, protects, uncleaned_host_warnings, unknown,
 };
 use self::instances::new_machines;
+pub(crate) use self::tolerance::Tolerance;
 use super::fleet::{RunInputs, RunResult};
 use super::health::Refreshed;
 use super::host::HostModel;
@@ -43,7 +46,7 @@ use crate::provider::{Client, Unresolved};
 /// A *run* is one pass of the convergence loop over the locked hosts. A *record* is a file on each host that holds the resource's ID and
 /// configuration. The operations call the methods in this order:
 ///
-/// - Validate and plan: `validate`, then `plan`. Neither contacts a host. `preview` may do so, but only adds warnings.
+/// - Validate and plan: `validate`, then `plan`. Neither contacts a host. `preview` may do so, but changes no planned value.
 /// - Refresh: `resolve`, then `observe` alongside the health check of `health_layer`. The hosts are not locked.
 /// - Create and update: `with_secrets`, `resolve`, `approved`, `converge`, `update_state`, `fill_computed`, `private_state`. If an
 ///   update stops early, `update_hosts` takes the place of `update_state`. If a create stops early, no state is saved.
@@ -123,10 +126,12 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
     /// Fills in the planned state and the steps that the plan shows, without contacting a host. Stores the destructive steps in the
     /// private state, where `approved` finds them during the apply.
     fn plan(client: &Client, change: &mut Planning<OnHosts<Self>>) -> Diagnostics;
-    /// Returns further warnings for a plan without errors. It may read from the hosts, so it cannot change the plan or make it fail.
+    /// Returns further diagnostics for a plan without errors. It may read from the hosts, so it cannot change the plan. Terraform plans
+    /// again during the apply, after it has destroyed machines, and that plan must not get an error that the first one did not get.
     fn preview(
         _client: &Client,
         _change: &Planning<OnHosts<Self>>,
+        _context: &Context,
     ) -> impl Future<Output = Diagnostics> + Send {
         std::future::ready(Diagnostics::new())
     }
@@ -155,6 +160,12 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
     ) -> Result<InputsOf<Self>, Unresolved>;
     /// Returns the identity with which the resource locks its hosts and claims them in their records.
     fn owner(run_config: &Self::RunConfig) -> &OwnedResource;
+    /// Returns the hosts on which an update or a destroy must hold the cluster's lock. `None` if the type never stops etcd, an API
+    /// server or a load balancer.
+    fn cluster_hosts(_inputs: &InputsOf<Self>) -> Option<Vec<Target>> {
+        None
+    }
+
     /// Returns the destructive steps that a create or an update may perform: those that the plan showed, and those that the type always
     /// allows. The run stops before any other destructive step.
     fn approved(

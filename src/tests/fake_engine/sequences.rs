@@ -2,22 +2,27 @@
 //!
 //! `CHANGES=1` in the environment prints each change that an apply makes.
 
+mod hazards;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures_util::future::OptionFuture;
 use planner::control_plane::Postponed;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
+use testkit::hosts::FakeHost;
 use testkit::sequences::{
-    self, Config, Credential, Error, IDENTITY, Interrupt, MACHINES, Machine, Outcome, Resource,
-    System,
+    self, Config, Credential, Error, Hazards, IDENTITY, Interrupt, Kind, MACHINES, Machine,
+    Outcome, Resource, System,
 };
 use tfplugin::api::{Saved, erase_resource};
 use tfplugin::value::Datum;
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
 
+use self::hazards::{Cloud, Maintenance};
 use super::{Terraform, cancellable};
 use crate::actions::fake_stack::{Machines, Stack};
 use crate::actions::machines::SimulatedPrograms as _;
@@ -39,17 +44,26 @@ fn passes_fixed_sequences() {
 #[test]
 #[ignore = "run by `make soak`"]
 fn passes_even_seeds_below_1000() {
-    sequences::run((0..1000).step_by(2), RETRIES, InMemory::new).assert_each_kind_succeeds(30);
+    sequences::run((0..1000).step_by(2), RETRIES, InMemory::new)
+        .assert_kinds_succeed(&Kind::ORDINARY, 30);
 }
 
 #[test]
 #[ignore = "run by `make soak`"]
 fn passes_odd_seeds_below_1000() {
-    sequences::run((1..1000).step_by(2), RETRIES, InMemory::new).assert_each_kind_succeeds(30);
+    sequences::run((1..1000).step_by(2), RETRIES, InMemory::new)
+        .assert_kinds_succeed(&Kind::ORDINARY, 30);
 }
 
 fn address(machine: Machine) -> String {
     format!("192.0.2.{}", 100 + machine.0)
+}
+
+fn switch_off(host: &FakeHost) {
+    host.set_unreachable(true);
+    for (unit, ..) in host.processes() {
+        host.crash(&unit);
+    }
 }
 
 /// Returns whether the plan inside an apply keeps every value that was known in the plan that the user saw.
@@ -73,9 +87,14 @@ struct InMemory {
 }
 
 /// The three resources of one configuration.
+#[derive(Clone)]
 struct Workspace {
     machines: Arc<Machines>,
     resources: BTreeMap<Resource, Terraform>,
+    /// The machines as Terraform resources. `None` in a system without hazards.
+    cloud: Option<Cloud>,
+    /// The maintenance that starts after the next plan.
+    maintenance: Option<Maintenance>,
 }
 
 impl Workspace {
@@ -84,9 +103,9 @@ impl Workspace {
         let host = |machine| {
             let host_key = self.machines.host(&address(machine)).host_key();
             // Without `host_key`, the provider pins the first key that it sees.
-            let is_original =
-                host_key == testkit::hosts::FakeHost::new(&address(machine)).host_key();
-            json!({"address": address(machine), "host_key": (!is_original).then_some(host_key)})
+            let is_original = host_key == FakeHost::new(&address(machine)).host_key();
+            let host = json!({"address": address(machine), "host_key": (!is_original).then_some(host_key)});
+            self.cloud.as_ref().map_or(host.clone(), |it| it.host(config, machine, host))
         };
         let mut arguments = self.resources[&resource].config(&config.arguments(resource, host));
         if let (Datum::Map(all), Some(name)) = (&mut arguments, resource.etcd_attribute()) {
@@ -129,6 +148,21 @@ impl Workspace {
             Ok(plans) => plans,
             Err(error) => return vec![error],
         };
+        if let Some(cloud) = &mut self.cloud {
+            cloud.apply(config, &self.machines);
+        }
+        let machines = Arc::clone(&self.machines);
+        let maintenance = OptionFuture::from(self.maintenance.take().map(|it| it.start(&machines)));
+        tokio::join!(maintenance, self.apply_plans(&client, config, plans, cancelled)).1
+    }
+
+    async fn apply_plans(
+        &mut self,
+        client: &Client,
+        config: &Config,
+        plans: BTreeMap<Resource, Saved>,
+        cancelled: &CancellationToken,
+    ) -> Vec<Error> {
         let mut errors: Vec<Error> = Vec::new();
         for (resource, shown) in plans {
             if cancelled.is_cancelled() || errors.iter().any(|it| it.resource == Resource::Etcd) {
@@ -136,21 +170,34 @@ impl Workspace {
             }
             let etcd = self.resources[&Resource::Etcd].stored.as_ref();
             let arguments = self.config(config, resource, etcd);
+            let has_destroyed = self.cloud.as_ref().is_some_and(|it| it.has_destroyed);
             let terraform = self.resources.get_mut(&resource).unwrap();
             let applied = async {
                 // Terraform plans again with the values that are known by now.
-                let planned = terraform.plan(&client, &arguments).await?;
+                let planned = terraform.plan(client, &arguments).await;
+                let is_too_late = planned.is_err() && has_destroyed;
+                assert!(!is_too_late, "refused after machines were destroyed: {planned:?}");
+                let planned = planned?;
                 let (first, second) = (&shown.state, &planned.state);
                 assert!(
                     is_consistent(first, second),
                     "inconsistent final plan:\n{first:?}\n{second:?}"
                 );
                 let context = cancellable(cancelled.clone());
-                terraform.apply_plan(&client, &arguments, &planned, &context).await
+                terraform.apply_plan(client, &arguments, &planned, &context).await
             };
             errors.extend(Box::pin(applied).await.err().map(|text| Error { resource, text }));
         }
         errors
+    }
+
+    /// Returns true if the apply restores the data of a chosen member. That restore stops a cluster that has a quorum.
+    fn begins_restore_from_member(&self, config: &Config) -> bool {
+        let planned = self.config(config, Resource::Etcd, None);
+        let of = |it: &Datum, name: &str| it.get("restore")?.get(name).cloned();
+        of(&planned, "member").is_some_and(|it| !it.is_null())
+            && of(&planned, "generation")
+                != self.state(Resource::Etcd).and_then(|it| of(it, "generation"))
     }
 
     fn state(&self, resource: Resource) -> Option<&Datum> {
@@ -183,7 +230,8 @@ impl InMemory {
         machines.programs().kubernetes.skips_delays = true;
         let runtime =
             Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
-        let workspace = Workspace { machines, resources: resources.into() };
+        let workspace =
+            Workspace { machines, resources: resources.into(), cloud: None, maintenance: None };
         Self { runtime, workspace, replaced: 0, directory }
     }
 
@@ -213,12 +261,16 @@ impl System for InMemory {
         let before = self.workspace.machines.changes().len();
         let cancelled = self.workspace.machines.cancels_after(changes);
         self.workspace.resources.values_mut().for_each(|it| it.warnings.clear());
+        let stops_all_members = self.workspace.begins_restore_from_member(config);
         let apply = Box::pin(self.workspace.apply(config, target, &cancelled));
         let errors = if interrupt.is_some_and(|it| it.kills) {
             self.runtime.block_on(cancelled.run_until_cancelled(apply)).unwrap_or_default()
         } else {
             self.runtime.block_on(apply)
         };
+        if stops_all_members {
+            self.with_stack(|it| it.violations().retain(|it| !it.contains("members are left")));
+        }
         if std::env::var_os("CHANGES").is_some() {
             let _clock = self.runtime.enter();
             eprintln!(
@@ -236,12 +288,8 @@ impl System for InMemory {
     }
 
     fn plan_is_empty(&mut self, config: &Config, target: Option<Resource>) -> Result<(), String> {
-        let workspace = &mut self.workspace;
         // `terraform plan` does not save what its refresh has found.
-        let mut copy = Workspace {
-            machines: Arc::clone(&workspace.machines),
-            resources: workspace.resources.clone(),
-        };
+        let mut copy = self.workspace.clone();
         let plans =
             self.runtime.block_on(async { copy.plan(&copy.client(), config, target).await });
         let Some((resource, planned)) = plans.map_err(|it| it.text)?.pop_first() else {
@@ -258,7 +306,7 @@ impl System for InMemory {
     }
 
     fn import(&mut self, _: &Config, resource: Resource, from: Machine) -> Result<(), String> {
-        let Workspace { machines, resources } = &mut self.workspace;
+        let Workspace { machines, resources, .. } = &mut self.workspace;
         let id = resource.import_id(&address(from));
         self.runtime.block_on(resources.get_mut(&resource).unwrap().import(machines, &id))
     }
@@ -272,11 +320,7 @@ impl System for InMemory {
     }
 
     fn destroy(&mut self, machine: Machine) {
-        let host = self.workspace.machines.host(&address(machine));
-        host.set_unreachable(true);
-        for (unit, ..) in host.processes() {
-            host.crash(&unit);
-        }
+        switch_off(self.workspace.machines.host(&address(machine)));
         self.notice_loss();
     }
 
@@ -322,6 +366,10 @@ impl System for InMemory {
 
     fn accepted_meanwhile(&mut self, credential: &Credential) -> bool {
         self.with_stack(|it| it.started.iter().any(|server| server.accepts(credential)))
+    }
+
+    fn hazards(&mut self) -> Option<&mut dyn Hazards> {
+        self.workspace.cloud.is_some().then_some(self)
     }
 
     fn has_no_violations(&mut self) -> Result<(), String> {

@@ -88,7 +88,9 @@ fn damaged() -> Diagnostics {
         )
     };
     [Obstacle::NoQuorum, Obstacle::HashesDiffer, no_room]
-        .map(|it| warning(&issue(it)))
-        .into_iter()
+        .map(issue)
+        .iter()
+        .chain([&HealthIssue::Inconsistent(vec![vec![s("a")], vec![s("b")]])])
+        .map(warning)
         .collect()
 }

@@ -60,6 +60,7 @@ pub(super) async fn all() -> Vec<String> {
     found.push(refused(wrong_type.title(), Some(at), &wrong_type));
 
     found.extend(failed_applies());
+    found.push(crate::resources::node_pool::other_pool_error());
     let unhealthy = Stopped::Refused(Unhealthy(s("no API server answers")).into());
     found.push(maintenance::unfinished(&unhealthy, &std::collections::BTreeMap::new(), &[s("a")]));
     found.push(node_join::no_token(&HostError::Unreachable {

@@ -73,6 +73,8 @@ pub(super) fn of_etcd() -> Vec<String> {
         R::AllUnreachable(vec![a(), b()]),
         R::FormerUnreachable(vec![a()]),
         R::NothingLeft,
+        R::OnlyData(vec![a(), b()]),
+        R::Inconsistent(vec![vec![s("a"), s("b")], vec![s("c"), s("d")]]),
         R::DiskMissing { name: a(), disk },
         R::Unreachable(vec![a()]),
         R::Foreign { name: a(), owner: s("the etcd_cluster \"other\" with the id 6f1c") },
@@ -127,6 +129,7 @@ pub(super) fn of_restores() -> Vec<String> {
         R::OlderMinor { minor: 4, wanted: version("3.6.16") },
         R::UnreadableSecrets(vec![s("12 with the aescbc key \"aescbckey\"")]),
         R::NoSurvivor,
+        R::EmptyMember(n("etcd-1")),
         R::OtherMembers(1),
     ];
     listed(all.iter().map(etcd_cluster::tests::refused_restore))

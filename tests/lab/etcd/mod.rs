@@ -13,5 +13,6 @@ mod lifecycle;
 mod member_failures;
 mod restores;
 mod secrets;
+mod slow_link;
 mod upgrade;
 mod upkeep;

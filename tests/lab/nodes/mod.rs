@@ -6,6 +6,7 @@ mod conformance;
 mod join;
 mod lifecycle;
 mod released;
+mod renames;
 mod runtime;
 mod speed;
 mod virtual_machine;

@@ -24,7 +24,7 @@ use etcd_client::{
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 pub use etcd_client::AlarmType;
@@ -40,8 +40,6 @@ pub use self::metrics::snapshots_saved;
 const LIMIT: Duration = Duration::from_secs(10);
 /// Timeout for calls that process all data of a member: enough for 8 GiB at 5 MB/s.
 const WORK_LIMIT: Duration = Duration::from_mins(30);
-/// Timeout for a hash, for which a member reads all its keys, usually from memory.
-const HASH_LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for the TLS and HTTP/2 handshakes. The host is already connected at that point.
 const OPEN_LIMIT: Duration = Duration::from_secs(5);
 
@@ -191,7 +189,19 @@ impl Api {
     pub async fn hash(&self, revision: u64) -> Result<(u32, i64), CallError> {
         let mut client = self.0.maintenance_client();
         let hashed = client.hash_kv(i64::try_from(revision).unwrap_or(i64::MAX));
-        let hashed = ask_within(HASH_LIMIT, "hash the member's data", hashed).await?;
+        // The duration depends on the size of the data, so the call lasts for as long as the member answers other requests.
+        let silence = async {
+            loop {
+                sleep(LIMIT).await;
+                if let Err(error) = self.status().await {
+                    return error;
+                }
+            }
+        };
+        let hashed = tokio::select! {
+            hashed = hashed => hashed.map_err(|it| failed("hash the member's data", it))?,
+            error = silence => return Err(error),
+        };
         Ok((hashed.hash(), hashed.compact_version()))
     }
 

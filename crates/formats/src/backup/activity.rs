@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::clock::is_future;
 use super::schedule::UnixSeconds;
 
 /// The latest results of one backup on one host. A success clears the failure of the same kind.
@@ -25,6 +26,17 @@ pub struct Activity {
 }
 
 impl Activity {
+    /// Drops or corrects the times that a clock has written while it was ahead. They would hide missed snapshots and drills.
+    pub fn correct_future(&mut self, now: UnixSeconds) {
+        self.covered.take_if(|it| is_future(*it, now));
+        let successes = [&mut self.snapshot, &mut self.drill].into_iter().flatten();
+        let failures = [&mut self.snapshot_failure, &mut self.drill_failure].into_iter().flatten();
+        let times = successes.map(|it| &mut it.at).chain(failures.map(|it| &mut it.at));
+        for time in times.chain(&mut self.drilled_until).filter(|it| is_future(**it, now)) {
+            *time = now;
+        }
+    }
+
     /// Records that some host has a snapshot that covers the time `until`. An earlier failure of this host is then obsolete. A failure
     /// at that slot stays, so that a host that fails at every slot is noticed although others take its snapshots.
     pub fn cover(&mut self, until: UnixSeconds) {

@@ -1,7 +1,8 @@
 //! Grouping of the files in a directory or a bucket into snapshots, by file name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::clock::is_future;
 use super::manifest::{Compression, MANIFEST, Manifest};
 use super::retention::{Retention, StoredSnapshot, forget};
 use super::schedule::{Schedule, UnixSeconds, unstamp};
@@ -118,18 +119,37 @@ pub fn leaving<'a>(files: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> 
 }
 
 /// Returns the snapshots that may be deleted according to [`forget`].
+///
+/// A snapshot is doubtful if it was taken under a CORRUPT alarm, or is dated after the time that [`super::trusted_until`] returns.
+/// Doubtful snapshots never displace the others. The retention applies to them separately, and they go once they are older than every
+/// other snapshot that is kept.
 pub fn surplus<'a>(
     retention: &Retention,
     schedule: &Schedule,
     all: &'a [Found],
-) -> impl Iterator<Item = &'a Found> {
-    let retained = |it: &Found| match &it.manifest {
+    trusted_until: UnixSeconds,
+) -> impl Iterator<Item = &'a Found> + use<'a> {
+    let stored = |it: &Found| match &it.manifest {
         Ok(manifest) => StoredSnapshot { at: manifest.covers(), is_verified: true },
         // Without a usable manifest, the time is taken from the snapshot's name.
         Err(_) => StoredSnapshot { at: time_in(&it.name).unwrap_or(0), is_verified: false },
     };
-    let retained: Vec<_> = all.iter().map(retained).collect();
-    forget(retention, schedule, &retained).into_iter().map(|it| &all[it])
+    let (doubtful, trusted): (Vec<_>, Vec<_>) = all.iter().partition(|it| {
+        is_future(stored(it).at, trusted_until)
+            || it.manifest.as_ref().is_ok_and(|it| it.corrupt_alarm)
+    });
+    let expired = |class: &[&'a Found]| {
+        let times: Vec<_> = class.iter().map(|it| stored(it)).collect();
+        forget(retention, schedule, &times)
+            .into_iter()
+            .map(|it| &*class[it].name)
+            .collect::<BTreeSet<&'a str>>()
+    };
+    let mut names = &expired(&trusted) | &expired(&doubtful);
+    let kept = trusted.iter().filter(|it| it.manifest.is_ok() && !names.contains(&*it.name));
+    let oldest = kept.map(|it| stored(it).at).min().unwrap_or(UnixSeconds::MIN);
+    names.extend(doubtful.iter().filter(|it| stored(it).at < oldest).map(|it| &*it.name));
+    all.iter().filter(move |it| names.contains(&*it.name))
 }
 
 /// Parses the timestamp at the end of a snapshot's name.
@@ -147,6 +167,39 @@ mod tests {
     fn manifest(name: &str) -> Manifest {
         let name = name.to_owned();
         Manifest { name, size: 4, sha256: DIGEST.to_owned(), ..Manifest::empty() }
+    }
+
+    /// Returns the days of the snapshots that go from a daily backup that keeps three. A negative day was taken under an alarm.
+    fn expired_days(days: &[i64], covered: i64, now: i64) -> Vec<i64> {
+        const DAY: i64 = 86_400;
+        let found = |day: &i64| {
+            let (taken, corrupt_alarm) = (day.abs() * DAY, *day < 0);
+            let manifest = Ok(Manifest { taken, corrupt_alarm, ..Manifest::empty() });
+            Found { name: day.to_string(), files: BTreeMap::new(), resource: None, manifest }
+        };
+        let all: Vec<_> = days.iter().map(found).collect();
+        let schedule = Schedule::new("0 0 * * *", "UTC").unwrap();
+        let trusted = crate::backup::trusted_until(&schedule, Some(covered * DAY), now * DAY);
+        let retention = Retention { daily: 3, ..Retention::default() };
+        surplus(&retention, &schedule, &all, trusted).map(|it| it.name.parse().unwrap()).collect()
+    }
+
+    #[test]
+    fn keeps_good_snapshots_despite_wrong_clock() {
+        assert_eq!(expired_days(&[11, 12, 13, 14], 13, 14), [11]);
+        // The host's own clock jumps ahead, and is corrected.
+        assert_eq!(expired_days(&[11, 12, 13, 44], 13, 44), [0; 0]);
+        assert_eq!(expired_days(&[11, 12, 13, 14, 44], 13, 14), [11]);
+        // The clock is behind.
+        assert_eq!(expired_days(&[1, 2, 3, 11, 12, 13], 2, 3), [0; 0]);
+        // After an outage, the second snapshot confirms the time.
+        assert_eq!(expired_days(&[11, 12, 13, 44, 45], 44, 45), [11, 12]);
+    }
+
+    #[test]
+    fn keeps_snapshots_from_before_alarm() {
+        assert_eq!(expired_days(&[11, 12, 13, -14, -15, -16, -17], 13, 17), [-14]);
+        assert_eq!(expired_days(&[13, -16, -17, 18, 19, 20], 19, 20), [13, -16, -17]);
     }
 
     #[test]

@@ -93,6 +93,9 @@ pub struct Manifest {
     /// The member's hash of the data at `revision`. Recorded only if the backup has restore drills.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_value_hash: Option<KeyValueHash>,
+    /// True if the cluster had a CORRUPT alarm, so that the member's data may have been wrong.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub corrupt_alarm: bool,
 }
 
 /// The result of etcd's `HashKV` call, which `etcdctl endpoint hashkv` prints.
@@ -146,6 +149,7 @@ impl Manifest {
             encryption_keys: BTreeMap::new(),
             recipients: Vec::new(),
             key_value_hash: None,
+            corrupt_alarm: false,
         }
     }
 

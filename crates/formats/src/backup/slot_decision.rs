@@ -1,5 +1,6 @@
 //! Rules for which host takes a scheduled snapshot, and for when a snapshot is overdue.
 
+use super::clock::is_future;
 use super::schedule::{Schedule, UnixSeconds};
 
 /// Maximum time that followers wait for the leader to take the snapshot.
@@ -24,13 +25,15 @@ pub enum SlotDecision {
 /// `None` on the leader's host.
 ///
 /// # Guarantees
-/// A covered slot is not taken again. The leader goes first. The followers go one at a time, all before the next slot.
+/// A covered slot is not taken again, unless `covered` is in the future. The leader goes first. The followers go one at a time, all
+/// before the next slot.
 pub fn slot_decision(
     schedule: &Schedule,
     covered: Option<UnixSeconds>,
     rank: Option<u32>,
     now: UnixSeconds,
 ) -> SlotDecision {
+    let covered = covered.filter(|it| !is_future(*it, now));
     let next = schedule.next(now).unwrap_or(UnixSeconds::MAX);
     let Some(slot) = schedule.last(now).filter(|it| covered.is_none_or(|covered| covered < *it))
     else {
@@ -85,6 +88,14 @@ mod tests {
     }
 
     #[test]
+    fn ignores_cover_in_future() {
+        assert_eq!(
+            slot_decision(&every(10), Some(30 * 86_400), None, 600),
+            SlotDecision::Take(600)
+        );
+    }
+
+    #[test]
     fn prefers_leader() {
         let check = |covered, rank, now, expected| {
             assert_eq!(
@@ -136,7 +147,7 @@ mod tests {
             prop_assert_eq!(slot_decision(&schedule, Some(slot - 1), Some(rank), behind), SlotDecision::Take(slot));
             prop_assert_eq!(slot_decision(&schedule, Some(slot - 1), None, slot), SlotDecision::Take(slot));
             if let SlotDecision::Take(taken) = slot_decision(&schedule, Some(covered), Some(rank), behind) {
-                prop_assert!(covered < taken);
+                prop_assert!(covered < taken || is_future(covered, behind));
             }
         }
     }

@@ -19,7 +19,7 @@ mod stream;
 pub use self::bundle::Bundle;
 pub use self::header::{is_armored, is_encrypted, read_header};
 #[cfg(feature = "aws-lc-rs")]
-pub use self::open::{FileKeyError, Identity, OpenError, file_key, open};
+pub use self::open::{FileKeyError, Identity, OpenError, file_key, open, opens_for_any};
 pub use self::recipient::{Recipient, RecipientError};
 pub use self::seal::{SealError, Share, seal, seal_to};
 pub use self::stream::{DecryptError, Decryptor, Encryptor};

@@ -142,6 +142,12 @@ pub fn file_key(header: &[u8], identities: &str) -> Result<FileKey, FileKeyError
     Ok(key)
 }
 
+/// Returns true if one of the private keys in `identities` belongs to one of the `recipients`.
+pub fn opens_for_any(identities: &str, recipients: &[String]) -> bool {
+    let mut identities = key_lines(identities).filter_map(|it| it.parse::<Identity>().ok());
+    identities.any(|it| recipients.contains(&it.recipient().to_string()))
+}
+
 /// Decrypts and parses a bundle.
 ///
 /// # Errors

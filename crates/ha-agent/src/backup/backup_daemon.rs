@@ -12,7 +12,7 @@ use super::drill;
 use super::report::Reporter;
 use super::snapshot_dir::SnapshotDir;
 use super::store::Brought;
-use super::take::{Outcome, blocking, read_cover, take};
+use super::take::{Outcome, blocking, past, read_cover, take};
 use super::upload::upload;
 use crate::daemon::{self, log};
 use crate::error::{AgentError, chain};
@@ -118,7 +118,7 @@ impl<'a> BackupLoop<'a> {
     /// Uploads pending snapshots to the store, unless the delay after a failed upload has not yet elapsed.
     async fn upload(&mut self) -> Result<(), ()> {
         let began = self.began.take().unwrap_or_else(clock::now);
-        let is_early = self.again.is_some_and(|it| clock::seconds() < it.0);
+        let is_early = past(self.again.map(|it| it.0)).is_some_and(|it| clock::seconds() < it);
         if self.settings.store.is_none() || is_early {
             return if is_early { Err(()) } else { Ok(()) };
         }
@@ -152,7 +152,7 @@ impl<'a> BackupLoop<'a> {
     async fn observe(&mut self) -> Result<bool, AgentError> {
         let (status, covered) = read_cover(self.root, self.settings).await?;
         self.unreachable_since = None;
-        self.covered = self.covered.max(covered);
+        self.covered = past(self.covered).max(covered);
         // While this host's uploads fail, the snapshots of other hosts do not make that failure obsolete.
         self.reporter().cluster_answered(covered, self.again.is_some()).await;
         Ok(status.header.map(|it| it.member_id) == Some(status.leader))
@@ -165,6 +165,7 @@ impl<'a> BackupLoop<'a> {
             Ok(is_leader) => is_leader,
             Err(error) => {
                 let now = clock::seconds();
+                self.unreachable_since = past(self.unreachable_since);
                 if *self.unreachable_since.get_or_insert(now) + MEMBER_GRACE <= now {
                     self.reporter().cluster_unreachable(&chain(&error)).await;
                 }

@@ -140,6 +140,10 @@ impl Reporter<'_> {
     async fn record(self, change: impl FnOnce(&mut Activity) + Send + 'static) -> Activity {
         let root = Arc::clone(self.root);
         let (settings, schedule) = (self.settings.clone(), self.schedule.clone());
+        let change = |activity: &mut Activity| {
+            activity.correct_future(clock::seconds());
+            change(activity);
+        };
         blocking(move || update(&root, &settings, &schedule, change)).await.unwrap_or_else(
             |error| {
                 log(&format!("cannot record the result of the backup: {}", chain(&error)));

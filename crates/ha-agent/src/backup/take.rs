@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use clients::etcd::{Api, CoverKey, Credentials, StatusResponse};
 use formats::backup::{
-    Compression, KeyValueHash, Manifest, Schedule, Settings, UnixSeconds, stamp, surplus,
+    Compression, KeyValueHash, Manifest, Schedule, Settings, UnixSeconds, is_future, stamp,
+    surplus, trusted_until,
 };
 use formats::consumers::Consumers;
 use sha256::hex;
@@ -37,6 +38,8 @@ pub(super) struct Received {
     is_in_place: bool,
     /// The manifest, without the size and digest of the stored file.
     pub(super) manifest: Manifest,
+    /// The latest time that was covered before this snapshot.
+    covered: Option<UnixSeconds>,
 }
 
 /// The result of taking a snapshot.
@@ -77,13 +80,19 @@ async fn ask(root: &Arc<Root>, settings: &Settings) -> Result<Voter, AgentError>
 }
 
 /// Returns the status of the member on this host, and the latest time that a snapshot of any host covers. Needs a quorum.
+/// A time in the future is ignored.
 pub(super) async fn read_cover(
     root: &Arc<Root>,
     settings: &Settings,
 ) -> Result<(StatusResponse, Option<UnixSeconds>), AgentError> {
     let Voter { api, status } = ask(root, settings).await?;
     let cover = api.cover(&CoverKey::of(&settings.name)).await;
-    Ok((status, cover.map_err(|it| snapshot_error(&settings.member.endpoint, it))?.until))
+    Ok((status, past(cover.map_err(|it| snapshot_error(&settings.member.endpoint, it))?.until)))
+}
+
+/// Returns the time unless it is in the future, where a clock that was ahead has left it.
+pub(super) fn past(time: Option<UnixSeconds>) -> Option<UnixSeconds> {
+    time.filter(|it| !is_future(*it, clock::seconds()))
 }
 
 /// Takes the snapshot for `slot`, or an unscheduled snapshot if `slot` is `None`.
@@ -161,7 +170,7 @@ pub(super) async fn request(
             Err(error) => log(&format!("{} gets no hash: {}", manifest.name, chain(&error))),
         }
     }
-    Ok(Received { snapshot_dir, raw, is_in_place, manifest })
+    Ok(Received { snapshot_dir, raw, is_in_place, manifest, covered: past(before.until) })
 }
 
 /// Returns the manifest of a snapshot that begins now, without the fields that depend on its data.
@@ -185,6 +194,7 @@ async fn describe(
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),
         compression: settings.compression,
         encryption_keys: encryption_keys(root, settings).await?,
+        corrupt_alarm: status.errors.iter().any(|it| it.contains("CORRUPT")),
         ..Manifest::empty()
     };
     Ok(manifest.encrypted_to(settings.recipients.clone()))
@@ -205,7 +215,7 @@ pub(super) async fn keep(
     schedule: &Schedule,
     received: Received,
 ) -> Result<Outcome, AgentError> {
-    let Received { snapshot_dir, raw, is_in_place, manifest } = received;
+    let Received { snapshot_dir, raw, is_in_place, manifest, covered } = received;
     let storing =
         move || store(&snapshot_dir, (raw, is_in_place), manifest).map(|it| (snapshot_dir, it));
     let (snapshot_dir, manifest) = blocking(storing).await?;
@@ -214,7 +224,9 @@ pub(super) async fn keep(
         && !note(root, settings, &manifest).await
         && manifest.slot.is_some();
     let (at, settings, schedule) = (Arc::clone(root), settings.clone(), schedule.clone());
-    let rest = move || clean_up(&at, &snapshot_dir, (&settings, &schedule), manifest, is_remote);
+    let rest = move || {
+        clean_up(&at, &snapshot_dir, (&settings, &schedule), (manifest, covered), is_remote)
+    };
     blocking(rest).await
 }
 
@@ -224,7 +236,7 @@ fn clean_up(
     root: &Root,
     snapshot_dir: &SnapshotDir,
     (settings, schedule): (&Settings, &Schedule),
-    manifest: Manifest,
+    (manifest, covered): (Manifest, Option<UnixSeconds>),
     is_remote: bool,
 ) -> Result<Outcome, AgentError> {
     let mut all = snapshot_dir.list(root, settings.selection())?;
@@ -233,7 +245,9 @@ fn clean_up(
         all.iter().try_for_each(|it| snapshot_dir.forget(it))?;
         return Ok(Outcome::OnOtherHost);
     }
-    surplus(&settings.retention, schedule, &all).try_for_each(|it| snapshot_dir.forget(it))?;
+    let trusted = trusted_until(schedule, covered, clock::seconds());
+    surplus(&settings.retention, schedule, &all, trusted)
+        .try_for_each(|it| snapshot_dir.forget(it))?;
     Ok(Outcome::Stored(Box::new(manifest)))
 }
 
@@ -270,7 +284,7 @@ async fn cover(
     let api = ask(root, settings).await?.api;
     loop {
         let found = api.cover(key).await.map_err(explain)?;
-        if found.until.is_some_and(|it| until <= it) {
+        if past(found.until).is_some_and(|it| until <= it) {
             return Ok(false);
         }
         if api.set_cover(key, found, until).await.map_err(explain)? {
@@ -333,7 +347,8 @@ mod tests {
         }
         let (settings, schedule) = settings();
         let manifest = Manifest { name: "p.n.2".to_owned(), ..Manifest::empty() };
-        let done = clean_up(&at.root, &at.snapshot_dir, (&settings, &schedule), manifest, true);
+        let done =
+            clean_up(&at.root, &at.snapshot_dir, (&settings, &schedule), (manifest, None), true);
         assert!(matches!(done, Ok(Outcome::OnOtherHost)), "{done:?}");
         assert_eq!(at.listed(), ["p.n.1", "p.n.3"]);
     }

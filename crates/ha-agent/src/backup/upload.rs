@@ -3,16 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use formats::backup::{Found, Keys, Manifest, Schedule, Selection, Settings, surplus};
+use formats::backup::{
+    Found, Keys, Manifest, Schedule, Selection, Settings, UnixSeconds, surplus, trusted_until,
+};
 use tokio::time::sleep;
 
 use super::snapshot_dir::SnapshotDir;
 use super::store::{Brought, Store};
-use super::take::{Outcome, blocking, note};
+use super::take::{Outcome, blocking, note, read_cover};
 use crate::daemon::log;
 use crate::error::{AgentError, chain};
 use crate::files::observe;
 use crate::files::path_handle::{HostPath, Root};
+use crate::system::clock;
 
 const MAX_KEYS: u64 = 64 << 10;
 /// The delay between attempts to lock the snapshot directory.
@@ -81,6 +84,7 @@ async fn upload_waiting(
         return Ok(Vec::new());
     }
     let store = open(root, settings).await?;
+    let covered = Box::pin(read_cover(root, settings)).await.ok().and_then(|it| it.1);
     let (mut uploaded, mut refused) = (Vec::new(), None);
     for found in waiting {
         let Ok(manifest) = found.manifest.clone() else { continue };
@@ -113,15 +117,22 @@ async fn upload_waiting(
         blocking(move || at.forget(&found)).await?;
     }
     // The credentials may not permit deletes. That is not an error: the surplus snapshots remain.
-    if let Err(error) = tidy(&store, settings, schedule).await {
+    if let Err(error) = tidy(&store, settings, schedule, covered).await {
         log(&format!("cannot delete old snapshots from the object store: {}", chain(&error)));
     }
     refused.map_or(Ok(uploaded), Err)
 }
 
-async fn tidy(store: &Store, settings: &Settings, schedule: &Schedule) -> Result<(), AgentError> {
+/// Applies the retention to the store. `covered` is the latest time that was covered before the uploads.
+async fn tidy(
+    store: &Store,
+    settings: &Settings,
+    schedule: &Schedule,
+    covered: Option<UnixSeconds>,
+) -> Result<(), AgentError> {
     let all = store.list(settings.selection()).await?;
-    for found in surplus(&settings.retention, schedule, &all) {
+    let trusted = trusted_until(schedule, covered, clock::seconds());
+    for found in surplus(&settings.retention, schedule, &all, trusted) {
         store.forget(found).await?;
     }
     Ok(())

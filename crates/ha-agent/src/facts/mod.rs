@@ -89,6 +89,8 @@ pub(super) async fn observe(
     let mut reply = seen.map_err(AgentError::failed("inspect the host"))??;
     reply.units = units?;
     for unit in &mut reply.units {
+        let work = crate::system::process::Work::of(unit.process);
+        (unit.cpu_milliseconds, unit.read_bytes) = (work.cpu_milliseconds, work.read_bytes);
         unit.arguments = crate::system::process::arguments(unit.process);
         unit.replaced_file =
             crate::system::process::replaced_file(unit.process).unwrap_or_default();

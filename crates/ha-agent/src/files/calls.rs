@@ -38,10 +38,11 @@ pub(crate) async fn put(host: &Arc<Host>, mut request: PutRequest) -> Result<Put
 
 /// Returns a file's metadata and content. A missing file is reported as absent, not as an error.
 pub(crate) async fn read(host: &Arc<Host>, request: ReadRequest) -> Result<ReadReply, AgentError> {
-    let ReadRequest { path, limit } = request;
+    let ReadRequest { path, limit, head } = request;
     let parsed = HostPath::parse(&path)?;
     let limit = if limit == 0 { MAX_FILE_BYTES } else { limit.min(MAX_FILE_BYTES) };
     let work = move |host: &Host| match host.root.find(&parsed)? {
+        Some(handle) if head => observe::read_head(&handle, limit),
         Some(handle) => observe::read(&handle, limit),
         None => Ok((observe::describe(&host.root, &path), Vec::new())),
     };

@@ -1,7 +1,7 @@
 //! Creation and listing of directories.
 
 use agent_api::Directory;
-use rustix::fs::{Mode, OFlags, fchmod, fchown, fstat, fsync, mkdirat, openat};
+use rustix::fs::{AtFlags, Mode, OFlags, fchmod, fchown, fstat, fsync, mkdirat, openat, statat};
 use rustix::io::Errno;
 
 use super::owner::Owner;
@@ -61,17 +61,25 @@ pub(crate) fn make_above(root: &Root, path: &HostPath) -> Result<(), AgentError>
 pub(crate) fn list(root: &Root, path: &[u8]) -> Directory {
     let listed = HostPath::parse(path).and_then(|parsed| {
         let found = match root.directory(&parsed) {
-            Err(Errno::NOENT) => return Ok(Vec::new()),
-            opened => opened.and_then(|it| names(&it)),
+            Err(Errno::NOENT) => return Ok((Vec::new(), 0)),
+            opened => opened.and_then(|it| {
+                let mut names = names(&it)?;
+                names.retain(|it| it != "." && it != "..");
+                // An entry may be deleted at any time.
+                let stats = names
+                    .iter()
+                    .filter_map(|name| statat(&it, name, AtFlags::SYMLINK_NOFOLLOW).ok());
+                let size = stats.map(|it| it.st_size.unsigned_abs()).fold(0, u64::saturating_add);
+                Ok((names, size))
+            }),
         };
         found.map_err(AgentError::failed(format!("list {parsed}")))
     });
     let path = path.to_vec().into();
     match listed {
-        Ok(mut names) => {
-            names.retain(|it| it != "." && it != "..");
+        Ok((mut names, size)) => {
             names.sort();
-            Directory { path, names, error: String::new() }
+            Directory { path, names, size, error: String::new() }
         }
         Err(error) => {
             let error = tonic::Status::from(error).message().to_owned();

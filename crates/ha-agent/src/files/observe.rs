@@ -104,6 +104,17 @@ pub(crate) fn follow(handle: &PathHandle, limit: u64) -> Result<Option<Vec<u8>>,
     }
 }
 
+/// Reads at most `limit` bytes from the beginning of a file.
+pub(super) fn read_head(handle: &PathHandle, limit: u64) -> Result<(Seen, Vec<u8>), AgentError> {
+    let Some((file, stat)) = open(handle)? else {
+        return Ok((absent(handle.path().bytes()), Vec::new()));
+    };
+    let mut head = Vec::new();
+    let read = file.take(limit).read_to_end(&mut head);
+    read.map_err(AgentError::failed(format!("read {}", handle.path())))?;
+    Ok((seen(handle, &stat), head))
+}
+
 fn content(handle: &PathHandle, file: File, limit: u64) -> Result<Vec<u8>, AgentError> {
     let mut content = Vec::new();
     let read = file.take(limit.saturating_add(1)).read_to_end(&mut content);

@@ -26,7 +26,7 @@ use crate::system::run;
 /// The marker file of a completely prepared directory. It is inside `member`, where etcd ignores it.
 const MARK: &str = "member/ha-restored";
 const MAX_MARK: u64 = 4 << 10;
-/// The timeout of `etcdutl` in seconds, sized for a database of at most 8 GiB.
+/// The seconds for which `etcdutl` may do no work. It also does none while it waits for its copy of the database to reach the disk.
 const LIMIT: u32 = 1_800;
 
 /// Restores a snapshot into a new data directory. Returns false if a directory with the same mark was already prepared.

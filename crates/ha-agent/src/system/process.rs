@@ -2,6 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "reads /proc")]
 
 use std::fs;
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -17,6 +18,8 @@ pub(crate) struct Stat {
     is_stopped: bool,
     parent: i32,
     pub(crate) session: i32,
+    /// The processor time, in clock ticks.
+    cpu: u64,
     /// The start time, in clock ticks since boot.
     pub(crate) started: u64,
 }
@@ -37,8 +40,35 @@ impl Stat {
             is_stopped: field(3)? == "T",
             parent: field(4)?.parse().ok()?,
             session: field(6)?.parse().ok()?,
+            cpu: field(14)?.parse::<u64>().ok()?.saturating_add(field(15)?.parse().ok()?),
             started: field(22)?.parse().ok()?,
         })
+    }
+}
+
+/// The work that a process has done since it started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Work {
+    pub(crate) cpu_milliseconds: u64,
+    /// The bytes read from storage. It stays 0 if the kernel does not account for I/O.
+    pub(crate) read_bytes: u64,
+}
+
+impl Work {
+    /// Reads the counters of a process. They are 0 if there is no such process.
+    pub(crate) fn of(id: u32) -> Self {
+        let ticks = Stat::of(id.cast_signed()).map_or(0, |it| it.cpu);
+        let io = fs::read_to_string(format!("/proc/{id}/io")).unwrap_or_default();
+        let read = io.lines().find_map(|it| it.strip_prefix("read_bytes: ")?.parse().ok());
+        Self { cpu_milliseconds: ticks * (1000 / TICKS_PER_SECOND), read_bytes: read.unwrap_or(0) }
+    }
+
+    /// Returns true if the process has read nothing since `before`, and has used less than 0.5 % of a processor during `elapsed`. The
+    /// runtime of a Go program uses less than that while the program waits.
+    pub(crate) fn is_idle_since(self, before: Self, elapsed: Duration) -> bool {
+        let cpu =
+            Duration::from_millis(self.cpu_milliseconds.saturating_sub(before.cpu_milliseconds));
+        self.read_bytes <= before.read_bytes && cpu <= elapsed / 200
     }
 }
 
@@ -128,6 +158,7 @@ mod tests {
             is_stopped: false,
             parent: 1,
             session: 9,
+            cpu: 11,
             started: 12345,
         };
         for name in ["(sh)", "(a) Z 1 (b)", "(\n)"] {

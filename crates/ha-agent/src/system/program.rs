@@ -18,6 +18,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
+use super::process::Work;
 use crate::error::AgentError;
 use crate::files::owner::Owner;
 
@@ -104,7 +105,14 @@ pub(crate) struct Confined {
 pub(crate) async fn run(call: Call) -> Result<Ended, AgentError> {
     let mut command = command(&call.program, &call);
     command.stdin(Stdio::piped());
-    finish(command, call).await
+    finish(command, call, |_| Work::default()).await
+}
+
+/// Runs a program whose duration depends on the size of its data. It is killed only after it has done no work for `call.limit`.
+pub(crate) async fn run_while_busy(call: Call) -> Result<Ended, AgentError> {
+    let mut command = command(&call.program, &call);
+    command.stdin(Stdio::piped());
+    finish(command, call, Work::of).await
 }
 
 /// Like [`run`], but executes `confined.file` with the privileges of a service. `call.program` only sets the process name.
@@ -114,7 +122,7 @@ pub(crate) async fn run_confined(call: Call, confined: Confined) -> Result<Ended
     if let Some(Owner { user, group }) = confined.user {
         command.uid(user.as_raw()).gid(group.as_raw());
     }
-    finish(command, call).await
+    finish(command, call, |_| Work::default()).await
 }
 
 fn command(program: &Path, call: &Call) -> Command {
@@ -131,10 +139,16 @@ fn command(program: &Path, call: &Call) -> Command {
     command
 }
 
-async fn finish(mut command: Command, call: Call) -> Result<Ended, AgentError> {
+/// Starts a program and waits for its end. The time limit begins again whenever `measure` shows work of the process during it.
+async fn finish(
+    mut command: Command,
+    call: Call,
+    measure: fn(u32) -> Work,
+) -> Result<Ended, AgentError> {
     let name = call.program.display().to_string();
     let failed = |doing: &str| AgentError::failed(format!("{doing} {name}"));
     let mut child = start(&mut command).await.map_err(failed("start"))?;
+    let id = child.id().unwrap_or_default();
     let group = child.id().and_then(|it| Pid::from_raw(it.cast_signed()));
     let (input, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let feed = async {
@@ -156,15 +170,24 @@ async fn finish(mut command: Command, call: Call) -> Result<Ended, AgentError> {
         kill(group);
         std::future::pending::<Infallible>().await
     };
-    let stopped = tokio::select! {
-        done = timeout(call.limit, work) => match done {
-            Ok(done) => {
-                let (status, stdout, stderr) = done.map_err(failed("wait for"))?;
-                let truncated = stdout.1 || stderr.1;
-                return Ok(Ended { status, stdout: stdout.0, stderr: stderr.0, truncated });
+    let overdue = async {
+        let mut before = Work::default();
+        loop {
+            sleep(call.limit).await;
+            let now = measure(id);
+            if now.is_idle_since(before, call.limit) {
+                break;
             }
-            Err(_) => AgentError::Refused(format!("{name} took longer than {:?} and was killed", call.limit)),
+            before = now;
+        }
+    };
+    let stopped = tokio::select! {
+        done = work => {
+            let (status, stdout, stderr) = done.map_err(failed("wait for"))?;
+            let truncated = stdout.1 || stderr.1;
+            return Ok(Ended { status, stdout: stdout.0, stderr: stderr.0, truncated });
         },
+        () = overdue => AgentError::Refused(format!("{name} took longer than {:?} and was killed", call.limit)),
         never = has_written => match never {},
         () = ended(call.ending) => AgentError::Refused(format!("{name} was killed because the agent is shutting down")),
     };
@@ -271,6 +294,16 @@ mod tests {
         assert_eq!(ended.stdout, hostile.as_bytes());
         let ended = run(call("cat", &[], b"\0\xff\n")).await.unwrap();
         assert_eq!((&ended.stdout[..], ended.truncated), (&b"\0\xff\n"[..], false));
+    }
+
+    #[tokio::test]
+    async fn limits_only_idle_time() {
+        let limited =
+            |script| Call { limit: Duration::from_millis(500), ..call("sh", &["-c", script], b"") };
+        let busy = "sleep 2 & while kill -0 $! 2>/dev/null && ! grep -q Z /proc/$!/stat; do i=0; while [ $i -lt 9999 ]; do i=$((i+1)); done; done";
+        run_while_busy(limited(busy)).await.unwrap();
+        run(limited(busy)).await.unwrap_err();
+        run_while_busy(limited("sleep 60")).await.unwrap_err();
     }
 
     #[tokio::test]

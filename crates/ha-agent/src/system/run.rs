@@ -43,6 +43,7 @@ pub(crate) async fn run(
     ending: watch::Receiver<bool>,
 ) -> Result<RunReply, AgentError> {
     let name = name(request.program())?;
+    let is_restore = request.program() == Program::Etcdutl && request.user.is_empty();
     if request.arguments.iter().any(|it| it.contains(&0)) {
         return Err(AgentError::Invalid(format!("an argument of {name} contains a NUL byte")));
     }
@@ -66,7 +67,9 @@ pub(crate) async fn run(
     let limit = Duration::from_secs(limit.into());
     let (input, until) = (request.input, request.until);
     let mut call = Call { program, arguments, input, limit, until, ending: Some(ending) };
-    let ended = if request.user.is_empty() {
+    let ended = if is_restore {
+        program::run_while_busy(call).await?
+    } else if request.user.is_empty() {
         program::run(call).await?
     } else {
         let flags = OFlags::RDONLY | OFlags::CLOEXEC;

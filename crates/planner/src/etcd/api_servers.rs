@@ -117,7 +117,7 @@ pub(super) fn obstacle(has_current_unit: bool) -> &'static str {
 mod tests {
     use super::*;
     use crate::etcd::notation::{observe, want};
-    use crate::etcd::{Alarm, MemberId, next, predict};
+    use crate::etcd::{next, predict};
 
     const FIVE: &str =
         "a healthy leader, b healthy, c healthy, d healthy, e healthy, snapshot taken";
@@ -199,10 +199,9 @@ mod tests {
             assert!(matches!(step, Step::RemoveMember { .. }), "{step}");
             needs_api_servers(observed, &step)
         };
-        let mut observed = observe(&desired, FOUR).unwrap();
-        assert!(needs(&observed));
-        observed.cluster.as_mut().unwrap().alarms.insert((MemberId(2), Alarm::Corrupt));
-        assert!(!needs(&observed));
+        assert!(needs(&observe(&desired, FOUR).unwrap()));
+        let corrupt = "a healthy leader, b healthy and corrupt, c healthy, d healthy";
+        assert!(!needs(&observe(&desired, corrupt).unwrap()));
         let dead = "a healthy leader, b healthy, c healthy, d unreachable";
         assert!(!needs(&observe(&desired, dead).unwrap()));
     }

@@ -2,7 +2,7 @@
 
 use super::desired::Name;
 use super::next::PhaseResult;
-use super::observed::{Cluster, Facts, Hashes};
+use super::observed::{Cluster, Facts};
 use super::refusal::Refusal;
 use super::rescue::remove;
 use super::view::{MemberView, View};
@@ -13,6 +13,9 @@ use crate::log::{Run, decisive_line};
 /// Space that a member needs in addition to its database. The log takes two files of 64 MiB at once (`SegmentSizeBytes` in
 /// `server/storage/wal/wal.go`).
 pub const DATA_SPACE: u64 = 256 << 20;
+
+/// The fatal error of a starting member whose hash differs from that of a running peer. Either of the two may be wrong.
+const INCONSISTENT: &str = "found data inconsistency with peers";
 
 /// Fatal errors of etcd, bbolt and raft that only damaged data causes.
 const DAMAGE: [&str; 21] = [
@@ -38,7 +41,7 @@ const DAMAGE: [&str; 21] = [
     "invalid page type",
     "snap: snapshot file doesn't exist",
     // Data that differs from the other members' data, or is older than the leader expects.
-    "found data inconsistency with peers",
+    INCONSISTENT,
     "Was the raft log corrupted, truncated, or lost?",
 ];
 
@@ -52,6 +55,11 @@ pub struct Exit {
 }
 
 impl Exit {
+    /// Returns true if the member has exited because a peer has other data.
+    pub fn is_disagreement(&self) -> bool {
+        self.line.contains(INCONSISTENT)
+    }
+
     /// Reads the last exit from the log of a member. Returns `None` if the log shows none.
     pub fn of(log: &str) -> Option<Self> {
         let run = Run::last(log);
@@ -73,7 +81,7 @@ pub enum Obstacle {
     NoQuorum,
     /// At least one of the other members has wrong data too.
     #[error(
-        "the other members disagree on the hash of their data, so no copy is known to be correct: compare them with `etcdctl endpoint hashkv --cluster`, and restore a snapshot"
+        "the other members disagree on the hash of their data, so no copy is known to be correct: choose the data to keep with `restore`"
     )]
     HashesDiffer,
     /// The damaged data stays on the disk, next to the new copy.
@@ -107,7 +115,7 @@ pub fn is_damaged(facts: &Facts, cluster: Option<&Cluster>) -> bool {
 pub fn refuse_rebuild(name: &Name, facts: &Facts, cluster: Option<&Cluster>) -> Option<Refusal> {
     let obstacle = match cluster {
         None => Obstacle::NoQuorum,
-        Some(cluster) if cluster.hashes == Hashes::Differ => Obstacle::HashesDiffer,
+        Some(cluster) if cluster.dispute().is_some() => Obstacle::HashesDiffer,
         Some(cluster) => {
             let sizes = cluster.members.iter().filter_map(|it| Some(it.status?.db_size));
             let needed = sizes.max().unwrap_or_default().saturating_add(DATA_SPACE);
@@ -137,9 +145,6 @@ pub(super) fn next(view: &View) -> PhaseResult {
         damaged.iter().find_map(|it| refuse_rebuild(it.name, it.facts?, Some(view.cluster)));
     if let Some(refusal) = refusal {
         return Some(Next::Refuse(refusal));
-    }
-    if view.cluster.hashes == Hashes::Unknown {
-        return Some(Next::Wait("the healthy members to report the hash of their data".to_owned()));
     }
     Some(remove(view, first.member?, Some(first.name)))
 }

@@ -1,18 +1,27 @@
 //! Completion of work that an earlier run left unfinished. This phase runs before any new change.
 
 use super::bootstrap::{names_of, prepare_hosts};
+use super::consistency::{Hashes, await_hashes};
 use super::desired::Name;
 use super::next::PhaseResult;
-use super::observed::{Certificates, Facts, Member, Unit};
+use super::observed::{Certificates, Facts, Member, Owner, Unit};
 use super::refusal::Refusal;
 use super::steps::Step;
 use super::version::Version;
 use super::view::{MemberView, View};
 use crate::Next;
 
-/// Records the quorum, renews unusable certificates, and then promotes or removes the learner.
+/// Sets up new machines that have data, records the quorum, renews unusable certificates, and then promotes or removes the learner.
 pub(super) fn next(view: &View) -> PhaseResult {
     let members: Vec<_> = view.member_views.iter().filter_map(member_host).collect();
+    // A new machine that has a member's data needs everything else.
+    let is_bare = |it: &Facts| {
+        it.owner == Owner::Unowned || it.owner == Owner::Unfinished && it.on_disk.is_none()
+    };
+    let bare: Vec<_> = members.iter().copied().filter(|(_, it)| is_bare(it)).collect();
+    if let Some(step) = prepare_hosts(&bare, joining_version(view), None) {
+        return Some(Next::Act(step));
+    }
     // A member whose files still say `new` could start a second cluster if it lost its data.
     let unrecorded = names_of(&members, |it| it.is_ours() && (!it.is_formed || it.seeds.is_some()));
     if !unrecorded.is_empty() {
@@ -90,7 +99,11 @@ fn advance_learner(view: &View, member_view: &MemberView, learner: &Member) -> P
         if !view.cluster.is_settled {
             return Some(settling());
         }
-        return Some(Next::Act(Step::Promote { host: host(), member: learner.id }));
+        return Some(if_consistent(
+            view,
+            learner,
+            Step::Promote { host: host(), member: learner.id },
+        ));
     }
     // If the host is unreachable, the `grow` phase reports it.
     let facts = member_view.facts?;
@@ -112,7 +125,20 @@ fn advance_learner(view: &View, member_view: &MemberView, learner: &Member) -> P
         return Some(drop_learner(view, learner));
     }
     let step = prepare_hosts(&[(member_view.name, facts)], joining_version(view), None);
-    Some(Next::Act(step.unwrap_or_else(|| Step::StartLearner { host: host() })))
+    let start = || if_consistent(view, learner, Step::StartLearner { host: host() });
+    Some(step.map_or_else(start, Next::Act))
+}
+
+/// Returns `step` if all voters have the same data. Otherwise removes the learner, whose data may be a copy of the wrong data.
+fn if_consistent(view: &View, learner: &Member, step: Step) -> Next<Step, Refusal> {
+    if matches!(view.cluster.hashes, Hashes::Differ(_)) {
+        return drop_learner(view, learner);
+    }
+    // The learner gets its data from the leader, so the leader must be among the compared members.
+    if !view.cluster.members.iter().any(Member::is_leader) {
+        return Next::Wait("the leader to answer".to_owned());
+    }
+    await_hashes(view).unwrap_or(Next::Act(step))
 }
 
 /// Returns the version for a new member: the desired one if a voter already runs that minor version, otherwise the oldest running one.

@@ -1,6 +1,7 @@
 //! Addition of members. Each joins as a learner, one at a time.
 
 use super::bootstrap::{prepare_hosts, too_small};
+use super::consistency::await_hashes;
 use super::finish::{joining_version, settling};
 use super::next::PhaseResult;
 use super::refusal::Refusal;
@@ -30,10 +31,15 @@ pub(super) fn next(view: &View) -> PhaseResult {
     }
     // Leftover data belongs to a member that is no longer listed, so it can never be used again. Even without data, systemd may keep
     // restarting the old unit, which would be mistaken for a hung learner.
-    if let Some((member_view, _)) =
+    if let Some((member_view, facts)) =
         new.iter().find(|(_, it)| it.data.is_some() || !it.unit.is_down())
     {
-        return Some(Next::Act(Step::MoveAside { host: member_view.name.clone() }));
+        let host = member_view.name.clone();
+        return Some(Next::Act(if facts.is_ours() || facts.data.is_none() {
+            Step::MoveAside { host }
+        } else {
+            Step::TakeOwnership { hosts: vec![host] }
+        }));
     }
     let hosts: Vec<_> = new.iter().map(|(member_view, facts)| (member_view.name, *facts)).collect();
     if let Some(refusal) = too_small(&hosts, view.desired) {
@@ -45,6 +51,6 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if !view.cluster.is_settled {
         return Some(settling());
     }
-    let peer_url = view.url(first);
-    Some(Next::Act(Step::AddLearner { host: first.name.clone(), peer_url }))
+    let step = Step::AddLearner { host: first.name.clone(), peer_url: view.url(first) };
+    await_hashes(view).or(Some(Next::Act(step)))
 }

@@ -26,6 +26,8 @@ pub enum HealthIssue {
     Damaged(Name, Refusal),
     /// A member's data differs from the others', and either no host identifies the member or it cannot be replaced.
     Corrupt,
+    /// The members have different data, and no majority agrees. The members of each group have the same data.
+    Inconsistent(Vec<Vec<String>>),
     /// The data of these members is gone, and the others are too few to replace them.
     Lost(Vec<Name>),
     /// So many hosts have changed their addresses that the members cannot form a quorum.
@@ -83,6 +85,7 @@ impl HealthIssue {
         match self {
             Self::Damaged(name, _) => format!("the damaged member {name} cannot be rebuilt"),
             Self::Corrupt => "a member has corrupt data".to_owned(),
+            Self::Inconsistent(_) => "the members have different data".to_owned(),
             Self::Lost(names) => format!("the data of {} is lost", List(names)),
             Self::AddressesGone(_) => {
                 "the hosts no longer have their members' addresses".to_owned()
@@ -102,6 +105,7 @@ impl fmt::Display for HealthIssue {
             Self::Corrupt => f.write_str(
                 "the data of a member differs from the other members' data (CORRUPT), so etcd refuses writes: apply to replace that member if the others have intact data, or else restore a snapshot",
             ),
+            Self::Inconsistent(groups) => write!(f, "{}", Refusal::Inconsistent(groups.clone())),
             Self::Lost(names) => write!(
                 f,
                 "the data of {} is missing, and too few members remain for a quorum: recover the data, or restore a snapshot",

@@ -3,7 +3,8 @@
 //! [`next`] converges a cluster on its spec, and [`leave`] destroys it. Each phase is a module. They are consulted in this order:
 //! `bootstrap` (only if no quorum was ever seen), `finish`, `rescue`, `space`, `grow`, `shrink`, `change`, `renew`. `view` matches etcd
 //! members to the keys of the `members` map. [`predict`] applies the expected effect of a step, so that a plan can list the steps that
-//! follow. `api_servers` may put the restart of an API server before the step that a phase has chosen.
+//! follow. `api_servers` may put the restart of an API server before the step that a phase has chosen. `consistency` judges the
+//! hashes of the members' data.
 //!
 //! # Requirements for observations
 //! - The member list comes from a linearizable read, or is absent. A member is healthy if it answers a linearizable read itself (for a
@@ -14,6 +15,7 @@
 //! - The journal's contents are reported too: the token, whether a quorum was seen, the voters, and the peer address that was announced
 //!   to the other members. The journal is written before a change to any of these is requested, so that a lost response cannot hide a
 //!   promotion.
+//! - `hashes` is required only if [`needs_hashes`] is true without it. It covers every voter that serves.
 //! - `control_planes` is required only if [`needs_api_servers`] is true for the step that would follow without it.
 //!
 //! # Requirements for performing steps
@@ -61,6 +63,7 @@ mod api_servers;
 mod arguments;
 mod bootstrap;
 mod change;
+mod consistency;
 mod damage;
 mod desired;
 mod destroy;
@@ -95,6 +98,7 @@ mod warnings;
 
 pub use self::api_servers::{ApiServer, ControlPlane, needs_api_servers};
 pub use self::arguments::{ArgumentError, Arguments, Environment};
+pub use self::consistency::{Hashes, needs_hashes};
 pub use self::damage::{DATA_SPACE, Exit, Obstacle, is_damaged, refuse_rebuild};
 pub use self::desired::{
     ClusterName, Desired, DirPath, MAX_MEMBERS, MAX_QUOTA, MIN_QUOTA, MIN_STORED_QUOTA, Name,
@@ -106,8 +110,8 @@ pub use self::health_issues::{
 };
 pub use self::next::next;
 pub use self::observed::{
-    Alarm, Certificates, Cluster, ClusterId, Data, Disk, Done, Facts, Former, Hashes, Host,
-    MachineId, Member, MemberId, Observed, Owner, Settings, Status, Token, Unit, quorum,
+    Alarm, Certificates, Cluster, ClusterId, Data, Disk, Done, Facts, Former, Host, MachineId,
+    Member, MemberId, Observed, Owner, Settings, Status, Token, Unit, quorum,
 };
 pub use self::predict::predict;
 pub use self::refusal::Refusal;

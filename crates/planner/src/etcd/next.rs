@@ -22,6 +22,7 @@ pub(super) type PhaseResult = Option<Next<Step, Refusal>>;
 /// - Membership changes happen one at a time. There is at most one learner, and the planner takes down at most one member at a time.
 /// - A member is removed only if its key was removed from `members`, its machine or its data is proven to be gone, or its data is known
 ///   to be corrupt or damaged.
+/// - A voter is added or removed only after the data of the serving voters was compared. If it differs, only a minority is removed.
 /// - A serving member is not removed while it is the last one that a serving API server uses, unless the cluster has an alarm.
 /// - Anything that already matches the spec is left untouched. When everything matches, the result is [`Next::Done`].
 pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
@@ -102,21 +103,16 @@ pub(super) fn refuse_hosts(observed: &Observed) -> Option<Refusal> {
         if let Some(other) = machines.insert(&facts.machine, name) {
             return Some(Refusal::SameMachine { name: own(), other: other.clone() });
         }
-        if is_foreign(facts, observed, found.or(observed.known)) {
+        if is_foreign(facts, found.or(observed.known)) {
             return Some(Refusal::ForeignData { name: own() });
         }
     }
     None
 }
 
-fn is_foreign(facts: &Facts, observed: &Observed, ours: Option<ClusterId>) -> bool {
-    let Some(data) = facts.data else { return false };
-    if ours.is_some_and(|it| it != data.cluster) {
-        return true;
-    }
-    // Without our record, only the member list can prove that the data belongs to this cluster.
-    let listed = observed.cluster.iter().flat_map(|it| &it.members);
-    !facts.is_ours() && !listed.into_iter().any(|it| it.id == data.member)
+/// Returns true unless the host's data has the cluster's ID. While that ID is unknown, only our record shows whose data it is.
+fn is_foreign(facts: &Facts, ours: Option<ClusterId>) -> bool {
+    facts.data.is_some_and(|data| ours.map_or(!facts.is_ours(), |it| it != data.cluster))
 }
 
 fn seen(observed: &Observed) -> impl Iterator<Item = (&Name, &Facts)> {

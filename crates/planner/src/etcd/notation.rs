@@ -3,12 +3,14 @@
 //! Each host is named by a letter. A host that the spec does not name is a former host that the state still knows. "former a" is the
 //! host that the key `a` had before it was edited.
 
+mod case;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+pub(crate) use self::case::EtcdCase;
 use super::*;
-use crate::Next;
-use crate::cases::{Case, Words, apply, letter};
+use crate::cases::{Words, apply, letter};
 use crate::host::Metrics;
 
 const ID: ClusterId = ClusterId(0xc1);
@@ -58,6 +60,7 @@ pub(super) fn fresh(name: &str) -> Facts {
 }
 
 /// A host and its entry in the member list.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Machine {
     desired: Desired,
     name: String,
@@ -67,6 +70,7 @@ struct Machine {
     is_listed: bool,
     is_unmanaged: bool,
     alarm: Option<Alarm>,
+    has_other_data: bool,
     restarted: Option<Name>,
     missing_disk: Option<Disk>,
 }
@@ -89,6 +93,7 @@ impl Machine {
             is_listed: false,
             is_unmanaged: false,
             alarm: None,
+            has_other_data: false,
             restarted: None,
             missing_disk: None,
         }
@@ -251,7 +256,9 @@ const MACHINE: &Words<Machine> = &[
     }),
     ("the machine of a", |it| it.facts.machine = MachineId("a".to_owned())),
     // Alarms, database size and memory.
-    ("corrupt", |it| it.alarm = Some(Alarm::Corrupt)),
+    ("corrupt", |it| (it.alarm, it.has_other_data) = (Some(Alarm::Corrupt), true)),
+    ("blamed", |it| it.alarm = Some(Alarm::Corrupt)),
+    ("other data", |it| it.has_other_data = true),
     ("out of space", |it| it.alarm = Some(Alarm::NoSpace)),
     ("2 GiB of data", |it| it.size(2 << 30, 2 << 30)),
     ("almost 2 GiB of data", |it| it.size((2 << 30) - 1, (2 << 30) - 1)),
@@ -274,8 +281,8 @@ const FLEET: &Words<Observed> = &[
     ("members not yet connected", |it| {
         it.cluster.iter_mut().for_each(|cluster| cluster.is_settled = false);
     }),
-    ("hashes differ", |it| {
-        it.cluster.iter_mut().for_each(|cluster| cluster.hashes = Hashes::Differ);
+    ("an alarm for nobody", |it| {
+        it.cluster.iter_mut().for_each(|it| it.alarms.extend([(MemberId(0), Alarm::Corrupt)]));
     }),
     ("hashes unknown", |it| {
         it.cluster.iter_mut().for_each(|cluster| cluster.hashes = Hashes::Unknown);
@@ -288,7 +295,7 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
     let (mut members, mut alarms) = (Vec::new(), BTreeSet::new());
     let (mut hosts, mut former) = (BTreeMap::new(), BTreeMap::new());
     let (mut done, mut of_all) = (Done::default(), Vec::new());
-    let mut missing_disks = BTreeMap::new();
+    let (mut missing_disks, mut groups) = (BTreeMap::new(), [BTreeSet::new(), BTreeSet::new()]);
     for text in text.split(',').map(str::trim) {
         let (is_former, machine) =
             text.strip_prefix("former ").map_or((false, text), |it| (true, it));
@@ -308,6 +315,9 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
             it.facts.machine = MachineId("of before".to_owned());
         }
         alarms.extend(it.alarm.map(|alarm| (it.member.id, alarm)));
+        if it.is_listed && it.member.is_healthy() && !it.member.is_learner {
+            groups[usize::from(it.has_other_data)].insert(it.member.id);
+        }
         done.started.extend(it.restarted);
         missing_disks.extend(it.missing_disk.map(|disk| (key.clone(), disk)));
         let host = if it.is_reachable {
@@ -329,7 +339,7 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
     }
     let is_formed = !members.is_empty();
     let last_voters = members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect();
-    let (is_settled, hashes) = (true, Hashes::Equal);
+    let (is_settled, hashes) = (true, Hashes::grouped(groups));
     let cluster = is_formed.then_some(Cluster { id: ID, members, alarms, is_settled, hashes });
     let (known, control_planes) = (is_formed.then_some(ID), Vec::new());
     let mut observed = Observed {
@@ -344,55 +354,4 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
     };
     of_all.into_iter().try_for_each(|it| apply(it, FLEET, &mut observed, |_, _| false))?;
     Ok(observed)
-}
-
-/// A test case for the etcd planner. Its `want` line lists the member names, then `etcd` with a version and any other non-default
-/// options.
-pub(crate) struct EtcdCase {
-    desired: Desired,
-    observed: Observed,
-    is_destroyed: bool,
-}
-
-impl Case for EtcdCase {
-    type Step = Step;
-    type Refusal = Refusal;
-
-    fn read(want: &str, have: &str) -> Result<Self, String> {
-        let mut items = want.split(',').map(str::trim);
-        let mut spec = spec(items.next().unwrap_or_default(), "3.6");
-        let mut is_destroyed = false;
-        for item in items {
-            match item.split_once(' ') {
-                Some(("etcd", it)) => spec.version = it.parse().map_err(|_| item.to_owned())?,
-                Some(("lost", it)) => {
-                    spec.lost_hosts.insert(it.parse().unwrap());
-                }
-                None if item == "protected" => spec.is_protected = true,
-                None if item == "destroyed" => is_destroyed = true,
-                None if item == "purged" => spec.on_destroy = OnDestroy::Purge,
-                _ => {
-                    return Err(format!(
-                        "{item:?} is none of etcd, lost, protected, destroyed, purged"
-                    ));
-                }
-            }
-        }
-        let desired = Desired::new(spec).map_err(|it| it[0].to_string())?;
-        let observed = observe(&desired, have)?;
-        Ok(Self { desired, observed, is_destroyed })
-    }
-
-    fn next(&self) -> Next<Step, Refusal> {
-        let planner = if self.is_destroyed { leave } else { next };
-        planner(&self.desired, &self.observed)
-    }
-
-    fn predict(&mut self, step: &Step) {
-        predict(&self.desired, &mut self.observed, step);
-    }
-
-    fn warnings(&self) -> Vec<String> {
-        warnings(&self.desired, &self.observed).iter().map(ToString::to_string).collect()
-    }
 }

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 pub use formats::disk::Disk;
 
 use super::api_servers::ControlPlane;
+use super::consistency::Hashes;
 use super::damage::Exit;
 use super::desired::{Name, PeerUrl};
 use super::steps::Step;
@@ -185,20 +186,8 @@ pub struct Cluster {
     /// True if enough healthy voters have been connected to each other for 5 s. Until then, etcd rejects membership changes
     /// (`HealthInterval` in `server.go`).
     pub is_settled: bool,
-    /// The result of comparing the data of the voters that serve. They are compared only while a member is damaged.
+    /// The result of comparing the data of the voters that serve.
     pub hashes: Hashes,
-}
-
-/// The result of comparing the data of several members at one revision.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Hashes {
-    /// The members were not compared, or one of them did not answer.
-    #[default]
-    Unknown,
-    /// All have the same data.
-    Equal,
-    /// At least two have different data.
-    Differ,
 }
 
 /// An alarm that a cluster raises.
@@ -240,6 +229,11 @@ pub struct Status {
     pub db_size: u64,
     /// The bytes of the database that are not free pages. They include history until the member has finished compacting it.
     pub db_size_in_use: u64,
+}
+
+impl MemberId {
+    /// The ID that no member has. It marks data that cannot be used as a member.
+    pub const NOBODY: Self = Self(0);
 }
 
 impl Host {
@@ -293,6 +287,11 @@ impl Facts {
             database_copies: Vec::new(),
             is_schedule_outdated: false,
         }
+    }
+
+    /// Returns true if the host has data that names its member.
+    pub fn has_member_data(&self) -> bool {
+        self.data.is_some_and(|it| it.member != MemberId::NOBODY)
     }
 
     /// Returns true if this resource has claimed the host and may change it.

@@ -1,9 +1,10 @@
 //! The expected effect of each step, used to list the steps of a plan. An apply never relies on it and observes again instead.
 
+use super::consistency::Hashes;
 use super::desired::{Desired, Name, Placement};
 use super::observed::{
-    Alarm, Certificates, Cluster, ClusterId, Data, Facts, Hashes, Host, Member, MemberId, Observed,
-    Owner, Settings, Status, Token, Unit,
+    Alarm, Certificates, Cluster, ClusterId, Data, Facts, Host, Member, MemberId, Observed, Owner,
+    Settings, Status, Token, Unit,
 };
 use super::steps::Step;
 use super::version::Version;
@@ -131,6 +132,10 @@ fn update_member_list(observed: &mut Observed, step: &Step) {
         | Step::RemoveMember { member, .. } => {
             if let Some(cluster) = &mut observed.cluster {
                 cluster.members.retain(|it| it.id != *member);
+                if let Hashes::Differ(groups) = &cluster.hashes {
+                    let removed = [*member].into();
+                    cluster.hashes = Hashes::grouped(groups.iter().map(|it| it - &removed));
+                }
             }
         }
         Step::MoveLeader { member, .. } => {

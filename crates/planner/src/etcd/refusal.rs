@@ -173,6 +173,12 @@ pub enum Refusal {
         "all hosts are reachable, but none has data of the cluster: reattach the data disk of a member, or restore a snapshot"
     )]
     NothingLeft,
+    /// These hosts have the data of members, but no reachable host has the cluster's records and keys.
+    #[error(
+        "the data of the cluster is on {}, but no reachable host has its records and its CA: set `restore` with a higher `generation` and `from = \"survivor\"`, which keeps the data",
+        List(.0)
+    )]
+    OnlyData(Vec<Name>),
     /// A host is reachable, but the disk with its member's data is not mounted.
     #[error(
         "the data of {name} is on {device}, which is not mounted at {mount}: mount that disk, or an empty one if it is lost, and apply again. Until then, nothing is changed on that host", device = .disk.device, mount = .disk.mount
@@ -319,6 +325,12 @@ pub enum Refusal {
         /// The unmet condition.
         obstacle: Obstacle,
     },
+    /// The members have different data, and no majority agrees. The members of each group have the same data.
+    #[error(
+        "the members have different data ({}), and no majority shows which is correct: set `restore` with `from = \"survivor\"` and the `member` whose data to keep, or restore a snapshot with `discard_current_data = true`",
+        .0.iter().map(|it| it.join(" and ")).collect::<Vec<_>>().join(" against ")
+    )]
+    Inconsistent(Vec<Vec<String>>),
     /// A member exits at every start, for another reason than recognised damage.
     #[error(
         "etcd on {name} exits at every start ({line}): fix the cause, and apply again. If its data is the cause, stop etcd there and move the `member` directory out of the data directory. The next apply then rebuilds it from the other members"

@@ -48,6 +48,8 @@ impl Refusal {
             },
             Self::OtherCluster { .. }
             | Self::NothingLeft
+            | Self::OnlyData(_)
+            | Self::Inconsistent(_)
             | Self::HalfRestored(_)
             | Self::QuorumLost { .. }
             | Self::WouldLoseQuorum { .. } => Subject::Cluster,

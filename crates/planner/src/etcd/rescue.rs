@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::bootstrap::names_of;
+use super::consistency::{self, await_hashes};
 use super::damage::{self, has_damage, is_damaged, refuse_rebuild};
 use super::desired::{Desired, Name};
 use super::finish::{is_for_others, is_refused, renew_refused, settling};
 use super::next::PhaseResult;
-use super::observed::{Alarm, ClusterId, Data, Facts, Host, Member, Observed, Unit, quorum};
+use super::observed::{Alarm, ClusterId, Data, Facts, Host, Member, Observed, Owner, Unit, quorum};
 use super::refusal::Refusal;
 use super::steps::{RemovalReason, Step};
 use super::swap;
@@ -22,7 +23,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     let holders = view.member_views.iter().filter(|it| it.holds);
     correct_owner(&holders.filter_map(|it| Some((it.name, it.facts?))).collect::<Vec<_>>())
         .or_else(|| restart(view))
-        .or_else(|| corrupt(view))
+        .or_else(|| consistency::next(view))
         .or_else(|| gone(view))
         .or_else(|| dead(view))
         .or_else(|| damage::next(view))
@@ -46,8 +47,15 @@ pub(super) fn revive(desired: &Desired, observed: &Observed) -> Next<Step, Refus
     let is_wanted = |it: &Name| desired.members.contains_key(it);
     // A removed member's data looks as intact as a current member's, so a former host is used only if its member was a voter.
     let is_of_use = |name: &Name, it: &Facts| is_wanted(name) || has_vote(it);
+    let all: Vec<_> = all.collect();
+    let mut unowned = names_of(&all, |it| it.owner == Owner::Unowned && has_vote(it));
+    unowned.retain(is_wanted);
+    if !unowned.is_empty() {
+        return Next::Act(Step::TakeOwnership { hosts: unowned });
+    }
     let is_intact = |it: &Facts| it.is_ours() && holds(it.data, observed.known);
-    let intact: Vec<_> = all.filter(|(name, it)| is_intact(it) && is_of_use(name, it)).collect();
+    let intact: Vec<_> =
+        all.into_iter().filter(|(name, it)| is_intact(it) && is_of_use(name, it)).collect();
     if let Some(refusal) = refuse_lost_addresses(desired, observed, &intact) {
         return Next::Refuse(refusal);
     }
@@ -131,7 +139,10 @@ fn refuse_without_voters(desired: &Desired, observed: &Observed) -> Refusal {
     let moved = former().filter(|(name, _)| is_wanted(name));
     let moved: Vec<Name> = moved.filter_map(unreachable).collect();
     let is_anybody_seen = observed.hosts.values().any(|it| it.seen().is_some());
+    let seen = observed.hosts.iter().filter_map(|(name, it)| Some((name, it.seen()?)));
+    let holders = names_of(&seen.collect::<Vec<_>>(), Facts::has_member_data);
     match (unobserved.is_empty(), moved.is_empty()) {
+        (true, _) if !holders.is_empty() => Refusal::OnlyData(holders),
         (true, true) => Refusal::NothingLeft,
         (true, false) => Refusal::FormerUnreachable(moved),
         (false, _) if is_anybody_seen => Refusal::StateUnknown(unobserved),
@@ -182,27 +193,6 @@ fn needs_settings(facts: &Facts, wanted: Version) -> Option<Version> {
     let version = if is_remedy { wanted } else { on_disk.version };
     let runs_other = facts.running.is_some_and(|it| !it.is_spec(version));
     (!on_disk.is_spec(version) || runs_other).then_some(version)
-}
-
-/// Removes a member with a CORRUPT alarm, and then clears the alarm. Such a member blocks all writes and cannot be repaired.
-fn corrupt(view: &View) -> PhaseResult {
-    let alarms = view.cluster.alarms.iter().filter(|(_, it)| *it == Alarm::Corrupt);
-    for (id, _) in alarms {
-        if !view.lists(*id) {
-            return Some(Next::Act(Step::Disarm { member: *id }));
-        }
-        let member_view =
-            view.member_views.iter().find(|it| it.member.is_some_and(|member| member.id == *id));
-        let Some((member_view, member)) = member_view.and_then(|it| Some((it, it.member?))) else {
-            continue;
-        };
-        // Do not remove the member while its host is unreachable, because it could not be added again.
-        if member_view.facts.is_none() {
-            return Some(Next::Refuse(Refusal::Unreachable(vec![member_view.name.clone()])));
-        }
-        return Some(remove(view, member, Some(member_view.name)));
-    }
-    None
 }
 
 fn restart(view: &View) -> PhaseResult {
@@ -343,6 +333,9 @@ pub(super) fn remove(view: &View, member: &Member, host: Option<&Name>) -> Next<
     if !cluster.is_settled {
         return settling();
     }
+    if let Some(wait) = await_hashes(view) {
+        return wait;
+    }
     match view.next_leader(member.id) {
         Some((to, helper)) if member.is_leader() => {
             Next::Act(Step::MoveLeader { from: member.label(), to: to.clone(), member: helper.id })
@@ -361,7 +354,7 @@ fn removal_reason(view: &View, member: &Member) -> RemovalReason {
     let holds_data = |it: &MemberView| it.holds && it.member.is_some_and(|own| own.id == member.id);
     // A member whose data is on a desired host is removed only if that data is corrupt or damaged.
     if view.member_views.iter().any(holds_data) {
-        let is_corrupt = view.cluster.alarms.contains(&(member.id, Alarm::Corrupt));
+        let is_corrupt = view.cluster.is_corrupt(member);
         return if is_corrupt { RemovalReason::Corrupt } else { RemovalReason::Damaged };
     }
     match view.desired.members.keys().find(|it| it.as_str() == member.name) {

@@ -61,7 +61,7 @@ pub enum Step {
     ForceRaftSnapshot { hosts: Vec<Name>, version: Version },
     /// Restore files that an administrator has edited.
     Rewrite { hosts: Vec<Name> },
-    /// Clear the CORRUPT alarm of a member that has been removed.
+    /// Clear a CORRUPT alarm, once the members have the same data.
     Disarm { member: MemberId },
     /// Delete the copies of the database that failed defragmentations have left.
     RemoveCopies { hosts: Vec<Name> },
@@ -88,7 +88,7 @@ pub enum RemovalReason {
     HostChanged,
     /// The member's host no longer has its data.
     DataMissing,
-    /// The member has a CORRUPT alarm.
+    /// A majority of the voters has other data than the member.
     Corrupt,
     /// The member exits at every start because its data is damaged.
     Damaged,
@@ -272,8 +272,8 @@ impl fmt::Display for Step {
             Self::Rewrite { hosts } => {
                 write!(f, "rewrite etcd's unit and configuration on {} (no restart)", List(hosts))
             }
-            Self::Disarm { member } => {
-                write!(f, "clear the CORRUPT alarm of the removed member {member}")
+            Self::Disarm { .. } => {
+                f.write_str("clear the CORRUPT alarm: the members have the same data")
             }
             Self::RemoveCopies { hosts } => {
                 write!(f, "delete the `db.tmp.*` of failed defragmentations on {}", List(hosts))

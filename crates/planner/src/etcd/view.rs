@@ -107,7 +107,7 @@ impl<'a> View<'a> {
     pub(super) fn helper(&self, other_than: MemberId) -> Option<(&'a Name, &'a Member)> {
         let fit = |member_view: &MemberView<'a>| {
             let member = member_view.member?;
-            let is_fit = !member.is_learner && member.is_healthy() && member.id != other_than;
+            let is_fit = self.is_reliable(member) && member.id != other_than;
             is_fit.then_some((member_view.name, member))
         };
         self.member_views.iter().filter_map(fit).min_by_key(|(_, it)| it.is_leader())
@@ -115,9 +115,14 @@ impl<'a> View<'a> {
 
     /// Returns the voter that should take over leadership from `after`. Falls back to a leaving voter if no remaining voter is healthy.
     pub(super) fn next_leader(&self, after: MemberId) -> Option<(&'a Name, &'a Member)> {
-        let fit = |it: &&Leaving<'a>| !it.member.is_learner && it.member.is_healthy();
+        let fit = |it: &&Leaving<'a>| self.is_reliable(it.member);
         let mut leaving = self.leaving.iter().filter(fit).filter(|it| it.member.id != after);
         self.helper(after).or_else(|| leaving.find_map(|it| Some((it.key?, it.member))))
+    }
+
+    /// Returns true for a serving voter that is not known to be corrupt.
+    fn is_reliable(&self, member: &Member) -> bool {
+        !member.is_learner && member.is_healthy() && !self.cluster.is_corrupt(member)
     }
 
     /// Returns the keys whose voter is not serving.

@@ -105,6 +105,11 @@ impl Node {
         self.metadata.label(POOL_LABEL)
     }
 
+    /// Returns the patch that changes the pool's name in the node's label, and nothing else.
+    pub fn rename_pool(pool: &str) -> Value {
+        json!({ "metadata": { "labels": { POOL_LABEL: pool } } })
+    }
+
     /// Returns the value of an annotation, or an empty string if it is not set.
     pub fn annotation(&self, name: &str) -> &str {
         self.metadata.annotation(name).unwrap_or_default()

@@ -1,5 +1,7 @@
 //! Kubernetes objects that let kubelets join a cluster, named as kubeadm expects, and the ownership rules for changing them.
 
+use std::collections::BTreeSet;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use formats::node::APPROVER_LEASE;
@@ -31,6 +33,8 @@ pub struct Object {
     digest: String,
     /// The pool that keeps the object up to date. Only add-ons have one.
     owner: Option<String>,
+    /// The other names that the pool has had.
+    former_owners: BTreeSet<String>,
     is_wanted: bool,
     /// The data that earlier provider versions wrote into this ConfigMap for the same settings.
     former_data: Option<Value>,
@@ -45,6 +49,8 @@ pub enum Change {
     Delete,
     /// Remove the owner annotation with the patch from [`release`].
     Release,
+    /// Write the pool's new name into the owner annotation with the patch from [`Object::rename`]. Manual edits stay.
+    Rename,
 }
 
 impl Object {
@@ -68,6 +74,7 @@ impl Object {
             title: format!("{kind} {name}"),
             digest,
             owner: None,
+            former_owners: BTreeSet::new(),
             is_wanted: true,
             former_data: None,
         }
@@ -76,6 +83,17 @@ impl Object {
     pub(super) fn owned(mut self, pool: &str, is_wanted: bool) -> Self {
         self.body["metadata"]["annotations"][OWNER] = pool.into();
         Self { owner: Some(pool.to_owned()), is_wanted, ..self }
+    }
+
+    /// Lets the pool recognise this object by the other names that the pool has had.
+    #[must_use]
+    pub fn formerly_owned(self, names: &BTreeSet<String>) -> Self {
+        Self { former_owners: names.clone(), ..self }
+    }
+
+    /// Returns the merge patch that sets the owner annotation.
+    pub fn rename(&self) -> Value {
+        json!({ "metadata": { "annotations": { OWNER: self.owner } } })
     }
 
     /// Marks this ConfigMap as the correction of `former`, so that the correction keeps manual edits.
@@ -100,9 +118,14 @@ impl Object {
             return (self.is_wanted && !leaves).then_some(Change::Apply);
         };
         let (digest, owner) = (found.metadata.annotation(DIGEST), found.metadata.annotation(OWNER));
-        let is_owner = owner.is_some() && owner == self.owner.as_deref();
+        let is_renamed =
+            self.owner.is_some() && owner.is_some_and(|it| self.former_owners.contains(it));
+        let is_owner = is_renamed || owner.is_some() && owner == self.owner.as_deref();
         if leaves || !self.is_wanted {
             return is_owner.then_some(if leaves { Change::Release } else { Change::Delete });
+        }
+        if is_renamed && digest == Some(self.digest.as_str()) {
+            return Some(Change::Rename);
         }
         let is_free = digest.is_some() && owner.is_none();
         let is_current = digest == Some(self.digest.as_str()) && owner == self.owner.as_deref();

@@ -36,7 +36,7 @@ impl State {
         let below = self.files.keys().filter_map(|it| it.strip_prefix(above.as_str()));
         let names: BTreeSet<_> = below.filter_map(|it| it.split('/').next()).collect();
         let names = names.into_iter().map(str::to_owned).collect();
-        Directory { path: path.to_vec().into(), names, error: String::new() }
+        Directory { path: path.to_vec().into(), names, ..Directory::default() }
     }
 
     pub(super) fn make_directory(&mut self, path: String, mode: u32) -> bool {

@@ -70,6 +70,11 @@ impl FakeHost {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
+    /// Returns true if a connected client holds `lock`.
+    pub fn is_locked(&self, lock: &str) -> bool {
+        self.state().held.contains(lock)
+    }
+
     /// Returns true if the host refuses connections.
     pub fn is_unreachable(&self) -> bool {
         self.state().is_unreachable

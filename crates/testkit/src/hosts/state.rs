@@ -283,7 +283,6 @@ impl State {
         let unit = self.units.get(name).cloned().unwrap_or_default();
         let word = |is: bool, yes: &str, no: &str| if is { yes } else { no }.to_owned();
         let state = agent_api::Unit {
-            replaced_file: String::new(),
             name: name.to_owned(),
             load: word(text.is_some(), "loaded", "not-found"),
             active: word(unit.is_active, "active", "inactive"),
@@ -297,6 +296,7 @@ impl State {
             age: if unit.is_active { 3600 } else { 0 },
             frozen: unit.is_active && unit.is_frozen,
             arguments: unit.arguments(name),
+            ..agent_api::Unit::default()
         };
         if unit.loop_output.is_none() {
             return state;

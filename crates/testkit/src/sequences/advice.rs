@@ -20,6 +20,9 @@ impl<S: System> Operator<S> {
         pending: &mut Vec<Config>,
     ) -> Result<(), String> {
         let Error { resource, text } = error;
+        if self.follow_hazard_advice(text, pending) {
+            return Ok(());
+        }
         let config = pending.last_mut().unwrap();
         let ca = if *resource == Resource::Etcd { Key::EtcdCa } else { Key::Ca };
         let last_applied = self.history.last().unwrap_or(&self.config);

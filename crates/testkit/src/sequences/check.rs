@@ -3,6 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use formats::backup::Manifest;
 
 use super::config::SNAPSHOTS;
 use super::credentials::{Credential, Expectation, Held};
@@ -13,6 +16,7 @@ impl<S: System> Operator<S> {
     /// Checks the cluster and the plan, then adds the credentials and a Secret for later checks.
     pub(super) fn check(&mut self, target: Option<Resource>) -> Result<(), String> {
         self.system.has_no_violations()?;
+        self.check_data()?;
         self.check_secrets()?;
         self.check_credentials()?;
         let plan = self.system.plan_is_empty(&self.config, target);
@@ -107,7 +111,14 @@ impl<S: System> Operator<S> {
     fn copy_snapshot(&mut self) -> Result<(), String> {
         let members = self.config.members.values();
         let files: Vec<_> = members.flat_map(|it| self.system.files(*it, SNAPSHOTS)).collect();
-        let newest = files.iter().filter_map(|(name, _)| name.strip_suffix(".json")).max();
+        let manifests = files.iter().filter_map(|(name, text)| {
+            let name = name.strip_suffix(".json")?;
+            Some((Manifest::parse(text, name).ok()?.taken, name))
+        });
+        // A snapshot that was taken with a wrong clock is weeks ahead.
+        let tomorrow = SystemTime::now() + Duration::from_hours(24);
+        let tomorrow = tomorrow.duration_since(UNIX_EPOCH).unwrap().as_secs().cast_signed();
+        let newest = manifests.filter(|it| it.0 < tomorrow).map(|it| it.1).max();
         let newest = newest.ok_or("no host has a snapshot")?;
         let directory = self.system.safe_place();
         let file = directory.join(format!("{newest}.db.zst"));

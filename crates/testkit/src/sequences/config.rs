@@ -111,14 +111,38 @@ impl Key {
     }
 }
 
+/// The data that a restore begins with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The copy of a snapshot.
+    File(PathBuf),
+    /// The newest snapshot on the hosts.
+    Latest,
+    /// The data of a surviving member, whose key may be given.
+    Survivor(Option<char>),
+}
+
 /// The attribute `restore`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Restore {
     pub(super) generation: u32,
-    /// The copy of a snapshot. None: the data of a surviving member.
-    pub(super) file: Option<PathBuf>,
+    pub(super) origin: Origin,
     pub(super) discard_current_data: bool,
     pub(super) clients_stopped: bool,
+}
+
+impl Restore {
+    fn arguments(&self) -> Json {
+        let mut all = match &self.origin {
+            Origin::File(file) => json!({"from": "snapshot", "file": file}),
+            Origin::Latest => json!({"from": "snapshot", "directory": SNAPSHOTS}),
+            Origin::Survivor(member) => json!({"from": "survivor", "member": member}),
+        };
+        all["generation"] = self.generation.into();
+        all["discard_current_data"] = self.discard_current_data.into();
+        all["clients_stopped"] = self.clients_stopped.into();
+        all
+    }
 }
 
 /// The arguments that an operator edits.
@@ -134,6 +158,8 @@ pub struct Config {
     pub(super) snapshot_trigger: u32,
     pub(super) restore: Option<Restore>,
     pub(super) recover_from: Option<String>,
+    /// The machines that Terraform does not destroy, and that have no `instance_id`. Only for a system with hazards.
+    pub kept: BTreeSet<Machine>,
 }
 
 impl Config {
@@ -158,6 +184,11 @@ impl Config {
         self.members.iter().chain(&self.nodes).map(|(key, it)| (*key, *it)).collect()
     }
 
+    /// Returns the machines of the members and the nodes.
+    pub fn machines(&self) -> BTreeSet<Machine> {
+        self.members.values().chain(self.nodes.values()).copied().collect()
+    }
+
     /// Returns the arguments of a resource, without [its reference to etcd](Resource::etcd_attribute). `host` returns the
     /// `host` object of a machine.
     pub fn arguments(&self, resource: Resource, host: impl Fn(Machine) -> Json) -> Json {
@@ -169,11 +200,7 @@ impl Config {
             Resource::Etcd => json!({
                 "name": "prod", "version": "3.6.16", "members": hosts, "lost_hosts": self.lost_hosts,
                 "rotations": rotations, "trust_previous_ca": self.trusts_previous(Key::EtcdCa),
-                "restore": self.restore.as_ref().map(|it| json!({
-                    "generation": it.generation, "file": it.file,
-                    "from": if it.file.is_some() { "snapshot" } else { "survivor" },
-                    "discard_current_data": it.discard_current_data, "clients_stopped": it.clients_stopped,
-                })),
+                "restore": self.restore.as_ref().map(Restore::arguments),
             }),
             Resource::Backup => json!({
                 "name": "manual", "schedule": "0 0 1 1 *", "directory": SNAPSHOTS, "retention": {"last": 3},
@@ -200,9 +227,11 @@ impl fmt::Display for Config {
         if !self.lost_hosts.is_empty() {
             write!(f, ", lost_hosts {:?}", self.lost_hosts)?;
         }
-        if let Some(Restore { generation, file, .. }) = &self.restore {
-            let source = if file.is_some() { "a snapshot" } else { "a survivor" };
-            write!(f, ", restore {generation} of {source}")?;
+        if let Some(Restore { generation, origin, .. }) = &self.restore {
+            write!(f, ", restore {generation} of {origin:?}")?;
+        }
+        if !self.kept.is_empty() {
+            write!(f, ", without instance_id {:?}", self.kept)?;
         }
         f.write_str(if self.recover_from.is_some() { ", recover_from" } else { "" })
     }

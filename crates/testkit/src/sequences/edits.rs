@@ -1,6 +1,8 @@
 //! The edit of the configuration that each operation consists of.
 
-use super::config::Restore;
+use std::collections::BTreeSet;
+
+use super::config::{Origin, Restore};
 use super::credentials::Expectation;
 use super::operator::{Operator, Snapshot};
 use super::step::{Operation, Pick};
@@ -10,6 +12,7 @@ impl<S: System> Operator<S> {
     /// Edits the configuration, or breaks things. Returns the kinds that the operation counts for, or None if it does not apply.
     pub(super) fn begin(&mut self, operation: Operation) -> Result<Option<Vec<Kind>>, String> {
         self.config.lost_hosts.clear();
+        self.config.kept = &self.config.kept & &self.config.machines();
         let kind = match operation {
             Operation::Scale(resource, pick) => self.scale(resource, pick).map(|()| Kind::Scale),
             Operation::ReplaceHost { host, keeps_key } => {
@@ -43,6 +46,13 @@ impl<S: System> Operator<S> {
             Operation::LoseHosts { hosts, replacement, loses_state, pick } => {
                 return self.lose_hosts(hosts, replacement, loses_state, pick);
             }
+            Operation::ReplaceMachines { hosts, keeps_keys, source, has_bundle, pick } => {
+                return Ok(self.replace_machines((hosts, keeps_keys), source, has_bundle, pick));
+            }
+            Operation::Corrupt { member, is_checked, replaced } => {
+                self.corrupt(member, is_checked, replaced).map(|()| Kind::Corrupt)
+            }
+            Operation::ClockJump => Some(self.jump_clocks().map(|()| Kind::ClockJump)?),
         };
         Ok(kind.map(|it| vec![it]))
     }
@@ -112,15 +122,23 @@ impl<S: System> Operator<S> {
 
     /// Sets `restore` to a snapshot, or without one to the data of a surviving member.
     pub(super) fn request_restore(&mut self, snapshot: Option<Snapshot>, discards: bool) {
+        match snapshot {
+            Some(it) => self.set_restore(Origin::File(it.file), it.secrets, discards),
+            None => self.set_restore(Origin::Survivor(None), self.secrets.clone(), discards),
+        }
+    }
+
+    /// Sets `restore` with the next generation. `secrets` are the Secrets that it must bring back.
+    pub(super) fn set_restore(
+        &mut self,
+        origin: Origin,
+        secrets: BTreeSet<String>,
+        discards: bool,
+    ) {
         let generation = self.restores.keys().last().unwrap_or(&0) + 1;
-        let secrets = snapshot.as_ref().map_or(&self.secrets, |it| &it.secrets);
-        self.unchecked_restores.insert(generation, secrets.clone());
-        let restore = Restore {
-            generation,
-            file: snapshot.map(|it| it.file),
-            discard_current_data: discards,
-            clients_stopped: false,
-        };
+        self.unchecked_restores.insert(generation, secrets);
+        let restore =
+            Restore { generation, origin, discard_current_data: discards, clients_stopped: false };
         self.restores.insert(generation, restore.clone());
         self.config.restore = Some(restore);
     }

@@ -76,7 +76,7 @@ impl<S: System> Operator<S> {
         Ok(Some(kinds))
     }
 
-    fn select(&self, loss: Loss, pick: Pick) -> Option<Hosts> {
+    pub(super) fn select(&self, loss: Loss, pick: Pick) -> Option<Hosts> {
         let (mut members, all) = (self.config.members.clone(), self.config.all_hosts());
         Some(match loss {
             Loss::OneHost => pick.among(all).into_iter().collect(),

@@ -4,7 +4,8 @@
 //! plan is empty. A step may be refused first, but only before any change, and the advice in the message must work.
 //! An apply may postpone work, which the next apply must finish.
 //!
-//! The same sequences run on every [`System`]: on hosts in memory, and with real Terraform, etcd and Kubernetes.
+//! The same sequences run on every [`System`]: on hosts in memory, and with real Terraform, etcd and Kubernetes. A system with
+//! [`Hazards`] gets other sequences, which also check that no plan that has passed loses a Secret or a key.
 #![allow(clippy::print_stderr, reason = "a test reports its progress")]
 
 mod advice;
@@ -12,6 +13,7 @@ mod check;
 mod config;
 mod credentials;
 mod edits;
+mod hazards;
 mod loss;
 mod operator;
 mod step;
@@ -26,7 +28,7 @@ pub use self::credentials::Credential;
 use self::operator::Operator;
 pub use self::step::{Interrupt, Kind};
 use self::step::{Layout, Step};
-pub use self::system::{Error, Outcome, System};
+pub use self::system::{Error, Hazards, Outcome, System};
 use crate::Rng;
 
 /// The number of steps in a sequence, after the cluster was created.
@@ -46,14 +48,14 @@ pub struct Count {
 pub struct Counts(pub BTreeMap<Kind, Count>);
 
 impl Counts {
-    /// Asserts that each kind succeeded without a refusal at least `min` times, and in at least a quarter of its steps.
+    /// Asserts that each of these kinds succeeded without a refusal at least `min` times, and in at least a quarter of its steps.
     ///
     /// # Panics
     /// A kind succeeded too rarely.
     #[track_caller]
-    pub fn assert_each_kind_succeeds(&self, min: usize) {
-        for kind in Kind::ALL {
-            let Count { accepted, refused } = self.0.get(&kind).copied().unwrap_or_default();
+    pub fn assert_kinds_succeed(&self, kinds: &[Kind], min: usize) {
+        for kind in kinds {
+            let Count { accepted, refused } = self.0.get(kind).copied().unwrap_or_default();
             assert!(
                 min <= accepted && refused <= 3 * accepted,
                 "{kind:?} succeeded {accepted} times and was refused {refused} times"
@@ -78,9 +80,14 @@ pub fn run<S: System>(
     for seed in selected_seeds().unwrap_or_else(|| seeds.into_iter().collect()) {
         // Small seeds would begin with small numbers.
         let mut rng = Rng((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let layout = Layout::random(&mut rng, S::MAX_NODES);
-        let steps = std::iter::repeat_with(|| Step::random(&mut rng));
-        let attempt = Attempt::run(new_system(), layout, steps, &mut counts);
+        let (mut layout, mut system) = (Layout::random(&mut rng, S::MAX_NODES), new_system());
+        let has_hazards = system.hazards().is_some();
+        if has_hazards && !rng.one_in(4) {
+            layout.members = 3;
+        }
+        let draw = if has_hazards { Step::hazardous } else { Step::random };
+        let steps = std::iter::repeat_with(|| draw(&mut rng));
+        let attempt = Attempt::run(system, layout, steps, &mut counts);
         if attempt.failure.is_none() {
             eprintln!("seed {seed} passed");
             continue;

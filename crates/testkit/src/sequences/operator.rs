@@ -135,6 +135,13 @@ impl<S: System> Operator<S> {
             Manner::Interrupted(interrupt, then) => {
                 kinds.extend(self.apply_interrupted(interrupt, then)?);
             }
+            Manner::DuringMaintenance(pick) => {
+                kinds.push(Kind::SecondApply);
+                let members = &self.config.members;
+                let stopped = pick.among(members.values().copied()).filter(|_| 3 <= members.len());
+                self.hazards().maintain_meanwhile(stopped);
+                self.apply_and_check()?;
+            }
         }
         for kind in kinds {
             let count = counts.0.entry(kind).or_default();
@@ -183,7 +190,7 @@ impl<S: System> Operator<S> {
     }
 
     /// Applies until the configuration is reached, following the advice of each refusal. Returns false after an interrupt.
-    fn apply(
+    pub(super) fn apply(
         &mut self,
         target: Option<Resource>,
         interrupt: Option<Interrupt>,
@@ -198,11 +205,14 @@ impl<S: System> Operator<S> {
             let option = target.map(|it| format!(" -target {it:?}")).unwrap_or_default();
             self.log.push(format!("  apply{option}: {config}"));
             let outcome = self.system.apply(&config, target, interrupt);
+            // With hazards, Terraform itself destroys machines that have keys, and corruption shows only in the middle of an apply.
+            let may_fail_late = self.system.hazards().is_some();
             let has_changed =
                 |resource: Resource| keys_before[resource as usize] != self.keys_on_hosts(resource);
             if let Outcome::Failed(errors) = &outcome
                 && let Some(Error { text, .. }) = errors.iter().find(|it| has_changed(it.resource))
                 && !text.contains(MEMBER_IS_NEEDED)
+                && !may_fail_late
             {
                 return Err(format!("an apply failed after it had changed keys: {text}"));
             }

@@ -43,6 +43,23 @@ pub(super) enum Operation {
     LoseState { imports_first: bool },
     /// Loses hosts, and repairs that as the guide to disaster recovery says.
     LoseHosts { hosts: Loss, replacement: Replacement, loses_state: bool, pick: Pick },
+    /// Lets Terraform replace machines in one apply. If the plan is refused, the operator takes the edit back.
+    ReplaceMachines { hosts: Loss, keeps_keys: bool, source: Source, has_bundle: bool, pick: Pick },
+    /// Corrupts one of three members. Unless etcd's check raises an alarm, the operator then replaces a member without knowing it.
+    Corrupt { member: Pick, is_checked: bool, replaced: Option<Pick> },
+    /// Takes a snapshot with a wrong clock and a later one with the right clock, and then restores `latest`.
+    ClockJump,
+}
+
+/// What the operator sets in `restore` when replacing machines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    Nothing,
+    Survivor,
+    /// The newest snapshot in the directory on the hosts.
+    Directory,
+    Copy,
+    MissingFile,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +84,8 @@ pub(super) enum Manner {
     Plain,
     Target(Resource),
     Interrupted(Interrupt, AfterInterrupt),
+    /// A maintenance runs at the same time, and stops this member.
+    DuringMaintenance(Pick),
 }
 
 /// An interrupt of an apply.
@@ -102,10 +121,26 @@ pub enum Kind {
     Target,
     Interrupt,
     TakeBack,
+    ReplaceMachines,
+    /// Machines were replaced although their loss needed a restore or a recovery.
+    ReplaceMajority,
+    Corrupt,
+    ClockJump,
+    SecondApply,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 18] = [
+    /// The kinds that only a system with hazards performs.
+    pub const HAZARDS: [Self; 5] = [
+        Self::ReplaceMachines,
+        Self::ReplaceMajority,
+        Self::Corrupt,
+        Self::ClockJump,
+        Self::SecondApply,
+    ];
+
+    /// The kinds that a system without hazards performs.
+    pub const ORDINARY: [Self; 18] = [
         Self::Scale,
         Self::ReplaceHost,
         Self::Rotate(Key::EtcdCa),
@@ -179,7 +214,46 @@ impl Step {
         Self { operation, manner }
     }
 
-    /// Returns the step without its target or interrupt, or None if it has neither.
+    /// Draws a step for a system with hazards.
+    pub(super) fn hazardous(rng: &mut Rng) -> Self {
+        let pick = Pick(rng.below(60));
+        let operation = match rng.below(16) {
+            0..6 => Operation::ReplaceMachines {
+                hosts: one_of(rng, &Loss::ALL),
+                keeps_keys: rng.one_in(2),
+                source: one_of(rng, &Source::ALL),
+                has_bundle: !rng.one_in(4),
+                pick,
+            },
+            6..9 => {
+                let is_checked = rng.one_in(2);
+                let replaced = (!is_checked || rng.one_in(3)).then(|| Pick(rng.below(60)));
+                Operation::Corrupt { member: pick, is_checked, replaced }
+            }
+            9 => Operation::ClockJump,
+            10 => Operation::Scale(one_of(rng, &[Resource::Etcd, Resource::ControlPlane]), pick),
+            11 => Operation::Snapshot,
+            12 => Operation::Restore(pick),
+            13 => Operation::EndRotation(pick),
+            _ => Operation::Rotate { key: one_of(rng, &Key::ALL), is_careless: false },
+        };
+        let manner = match operation {
+            // No lock can keep Terraform from destroying a machine during a maintenance.
+            Operation::Rotate { .. } | Operation::EndRotation(_) | Operation::Restore(_)
+                if !rng.one_in(3) =>
+            {
+                Manner::DuringMaintenance(pick)
+            }
+            Operation::ReplaceMachines { .. } | Operation::Corrupt { .. } if rng.one_in(4) => {
+                let interrupt = Interrupt { progress: rng.below(100), kills: rng.one_in(2) };
+                Manner::Interrupted(interrupt, AfterInterrupt::ApplyAgain)
+            }
+            _ => Manner::Plain,
+        };
+        Self { operation, manner }
+    }
+
+    /// Returns the step in the plain manner, or None if it has that already.
     pub(super) fn plain(self) -> Option<Self> {
         (!matches!(self.manner, Manner::Plain)).then_some(Self { manner: Manner::Plain, ..self })
     }
@@ -192,4 +266,9 @@ impl Loss {
 
 impl Replacement {
     const ALL: [Self; 3] = [Self::Reinstalled, Self::UnderSameKey, Self::UnderNewKey];
+}
+
+impl Source {
+    const ALL: [Self; 6] =
+        [Self::Nothing, Self::Survivor, Self::Directory, Self::Copy, Self::Copy, Self::MissingFile];
 }

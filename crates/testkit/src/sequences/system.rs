@@ -86,8 +86,36 @@ pub trait System {
         false
     }
 
+    /// Returns the hazards, if the system was created with them.
+    fn hazards(&mut self) -> Option<&mut dyn Hazards> {
+        None
+    }
+
     /// Fails if the system itself has noticed a violation, such as a lost quorum.
     fn has_no_violations(&mut self) -> Result<(), String> {
         Ok(())
     }
+}
+
+/// What only a simulation can do to a cluster. With these hazards the machines are Terraform resources: each has an `instance_id`, and
+/// an apply destroys the machines that leave the configuration after its first plan, before it updates any resource.
+pub trait Hazards {
+    /// Runs `terraform plan`, and returns its first error.
+    fn plan(&mut self, config: &Config) -> Result<(), Error>;
+
+    /// Changes a value in the data of the etcd member on a machine. With `is_checked`, etcd's own check of the hashes runs afterwards.
+    fn corrupt(&mut self, machine: Machine, is_checked: bool);
+
+    /// Returns whether the etcd member on a machine has wrong data.
+    fn is_corrupt(&self, machine: Machine) -> bool;
+
+    /// Sets the clocks a month ahead for the next snapshot.
+    fn advance_clocks(&mut self);
+
+    /// Returns the Secrets in the snapshot that was really taken last, among those that are on these machines.
+    fn newest_snapshot(&self, machines: &[Machine]) -> Option<BTreeSet<String>>;
+
+    /// Starts a maintenance from another copy of the state, just after the next plan that passes. It stops etcd on `machine` for a
+    /// while. A service that the apply stops or starts meanwhile is a violation.
+    fn maintain_meanwhile(&mut self, machine: Option<Machine>);
 }

@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 pub struct Context {
     cancelled: CancellationToken,
     deadline: Instant,
+    is_replacement: bool,
 }
 
 impl Context {
@@ -17,7 +18,20 @@ impl Context {
     pub fn new(cancelled: CancellationToken, limit: Duration) -> Self {
         let now = Instant::now();
         // A very large limit would overflow `Instant`, so it is capped at one year.
-        Self { cancelled, deadline: now + limit.min(Duration::from_hours(365 * 24)) }
+        let deadline = now + limit.min(Duration::from_hours(365 * 24));
+        Self { cancelled, deadline, is_replacement: false }
+    }
+
+    /// Marks the operation as the plan of the object that replaces an existing one.
+    #[must_use]
+    pub fn replacing(self) -> Self {
+        Self { is_replacement: true, ..self }
+    }
+
+    /// Returns true in the plan of a create that is the second half of a replacement, as with `-replace`. Terraform reveals this only
+    /// by sending the private data of the old object. The result is therefore false for a tainted object, and for one without such data.
+    pub fn is_replacement(&self) -> bool {
+        self.is_replacement
     }
 
     /// Returns the token that is cancelled when the user interrupts the run. The operation should then continue to its next safe point

@@ -91,7 +91,10 @@ impl<P: Provider> Shared<P> {
             return Err(diags);
         }
         let client = self.client()?;
-        let context = self.context(schema, &proposed, Operation::Read);
+        let mut context = self.context(schema, &proposed, Operation::Read);
+        if before.is_none() && !prior.private.is_empty() {
+            context = context.replacing();
+        }
         let mut made = resource.plan(&client, config, before, &proposed, &context).await;
         diags.extend(std::mem::take(&mut made.diags));
         if diags.has_errors() {

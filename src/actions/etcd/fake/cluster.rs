@@ -142,7 +142,7 @@ impl Cluster {
                 return Err(unhealthy());
             }
         }
-        self.alarms.retain(|(member, _)| *member != id);
+        self.alarms.retain(|it| *it != (id, clients::etcd::AlarmType::Nospace.into()));
         self.members.remove(&id).ok_or_else(not_found)
     }
 

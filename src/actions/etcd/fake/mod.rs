@@ -5,6 +5,7 @@
 //! invariants](Machines::violations) are recorded.
 
 mod cluster;
+mod corruption;
 mod flags;
 mod log;
 mod programs;

@@ -1,6 +1,6 @@
 //! Simulated etcd processes on in-memory hosts. Each process uses the data files of its host.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clients::etcd::fake::{Answer, Question, ResponseHeader, identity};
@@ -33,8 +33,6 @@ pub(crate) struct Programs {
     pub(super) violations: Vec<String>,
     /// The number of no-op entries that were requested.
     pub(super) asked: usize,
-    /// Hosts whose members report another hash than the others.
-    pub(crate) differing: BTreeSet<String>,
     /// True if a control plane has written objects.
     pub(crate) has_objects: bool,
 }
@@ -213,6 +211,7 @@ impl Programs {
             }
         }
         host.make_directory(&format!("{}/member", flags.data_dir));
+        self.copy_wrong_data(hosts, cluster, (host, flags));
         host.edit(&flags.data(), format!("{cluster:x} {member:x}").as_bytes());
         if let Some(log) = &flags.wal_dir {
             host.edit(&format!("{log}/0.wal"), format!("{member:x}").as_bytes());
@@ -365,7 +364,7 @@ impl Programs {
                 self.disarm(&mut cluster, id, alarm);
                 Ok(())
             }
-            Question::Hash => return Ok(Answer::Hash(self.differing.contains(at).into())),
+            Question::Hash => return Ok(Answer::Hash(self.has_wrong_data(hosts, at).into())),
             Question::Count => return Ok(Answer::Count(self.has_objects.into())),
             Question::Pass => {
                 self.pass(id, &mut cluster, &present);

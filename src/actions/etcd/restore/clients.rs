@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use host::HostError;
 use host::messages::FactsRequest;
 use host::messages::service_request::Action;
+use host::{HostError, Target};
 use planner::etcd::restore::Clients;
 
 use super::Restore;
@@ -51,7 +51,7 @@ impl Restore<'_, '_> {
                 found.unknown.insert(id);
                 continue;
             };
-            let (is_up, is_down, is_unobserved) = client.observe().await;
+            let (is_up, is_down, is_unobserved) = client.observe(&self.requested.destroyed).await;
             let name = client.name.clone();
             if is_up {
                 found.up.insert(name.clone());
@@ -129,12 +129,13 @@ impl Restore<'_, '_> {
 }
 
 impl Client {
-    /// Returns three flags: at least one API server is running, at least one is stopped, and at least one host is unreachable.
-    async fn observe(&self) -> (bool, bool, bool) {
+    /// Returns three flags: at least one API server is running, at least one is stopped, and at least one host is unreachable that
+    /// is not among the `destroyed` machines.
+    async fn observe(&self, destroyed: &[Target]) -> (bool, bool, bool) {
         let request = || FactsRequest { units: vec![self.unit.clone()], ..FactsRequest::default() };
         let answers = self.fleet.observe(async |_, host| host.facts(request()).await).await;
         let (mut is_up, mut is_down, mut is_unobserved) = (false, false, false);
-        for answer in answers.into_values() {
+        for (answer, target) in answers.into_values().zip(self.fleet.targets()) {
             match answer {
                 Ok(facts) => {
                     let unit = facts.units.first();
@@ -143,7 +144,7 @@ impl Client {
                     is_up |= !is_at_rest;
                     is_down |= is_loaded && is_at_rest;
                 }
-                Err(_) => is_unobserved = true,
+                Err(_) => is_unobserved |= !destroyed.iter().any(|it| it.is_same_location(&target)),
             }
         }
         (is_up, is_down, is_unobserved)

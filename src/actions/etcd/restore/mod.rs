@@ -1,17 +1,20 @@
 //! Restore of an etcd cluster: observation of its progress, and execution of the restore planner's steps.
 //!
 //! A run converges [`Restore`] before it converges the cluster itself. `source` finds the snapshot: `local_file` uploads it, or
-//! `backup_snapshot` fetches the one that `selection` chooses. `verification` has a host decrypt and verify it, and `secrets` checks which
-//! keys it needs. `notices` has the warnings of the plan and the apply.
+//! `backup_snapshot` fetches the one that `selection` chooses, or `survivor` takes it from a member. `verification` has a host decrypt and
+//! verify it, and `secrets` checks which keys it needs. `notices` has the warnings of the plan and the apply.
+//! `confirmation` checks the snapshot for a plan that destroys the current data.
 
 mod backup_snapshot;
 mod clients;
+mod confirmation;
 mod local_file;
 mod notices;
 mod perform;
 mod secrets;
 mod selection;
 mod source;
+mod survivor;
 mod verification;
 
 use std::collections::BTreeMap;
@@ -20,6 +23,7 @@ use std::sync::Arc;
 
 use formats::backup::ObjectStore;
 use host::HostError;
+use host::Target;
 use planner::etcd::restore::{Found, Observed, Refusal, Step, Wanted, next};
 use planner::{Kind, Next, Step as _};
 use tfplugin::value::Secret;
@@ -60,6 +64,8 @@ pub struct RestoreRequest {
     pub wanted: Wanted,
     /// The location of the snapshot that `wanted.source` describes.
     pub source: Source,
+    /// The members' machines that Terraform is assumed to have destroyed. If one of them cannot be used, no API server runs there.
+    pub destroyed: Vec<Target>,
     /// The age identity for an encrypted snapshot, if the provider has one.
     pub identity: Option<Secret<String>>,
     /// True if a database without etcd's trailing checksum is accepted.

@@ -65,7 +65,7 @@ impl RestoreRequest {
     }
 
     /// Returns the manifest of the snapshot if it has one, and the description of `latest` if the snapshot is not named.
-    async fn look_up(
+    pub(super) async fn look_up(
         &self,
         fleet: &Fleet,
         cluster: &str,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use formats::backup::{
-    Compression, Manifest, ObjectStore, Selection, UnixSeconds, is_of, object, time_in,
+    Compression, Manifest, ObjectStore, Selection, UnixSeconds, is_future, is_of, object, time_in,
 };
 use planner::etcd::restore::are_related;
 use planner::health::{CommonCause, Unusable};
@@ -13,6 +13,9 @@ use crate::engine::Fleet;
 
 /// The reason that a listing gives for a data file without a manifest.
 const NO_MANIFEST: &str = "it has no manifest";
+
+/// The reason why `latest` skips a snapshot although it is intact.
+const UNDER_ALARM: &str = "it was taken while etcd had a CORRUPT alarm, so it is restored only if `restore.snapshot` names it";
 
 /// A location with several snapshots.
 #[derive(Clone, Copy, Debug)]
@@ -99,7 +102,10 @@ impl Candidates {
             None => it.cluster == cluster,
         });
         let unusable = found.unverified.into_iter().map(|(name, (_, why))| (name, why));
-        let unusable: Vec<_> = unusable.collect();
+        let suspect = found.snapshots.extract_if(.., |it| it.1.corrupt_alarm);
+        let suspect = suspect.map(|(_, it)| (it.name, UNDER_ALARM.to_owned()));
+        let mut unusable: Vec<_> = unusable.chain(suspect).collect();
+        unusable.sort();
         let Some((_, newest)) = found.snapshots.last() else {
             let last = unusable.iter().rfind(|it| is_of(&it.0, cluster, ""));
             return Err(match last {
@@ -129,6 +135,11 @@ impl Candidates {
         let mut lines = vec![format!(
             "`latest` stands for the snapshot {name}, which was taken {age} ago at revision {revision}"
         )];
+        if is_future(chosen.taken, now) {
+            lines.push(
+                "That snapshot is dated in the future, so its real age is unknown".to_owned(),
+            );
+        }
         let is_newer = |other: &String| {
             other != name
                 && is_of(other, &chosen.cluster, "")
@@ -213,6 +224,20 @@ mod tests {
                 "The newer snapshot prod.n.19700101T000500Z is skipped: its data file is missing",
             ]
         );
+    }
+
+    #[test]
+    fn skips_snapshot_taken_under_alarm() {
+        let found = || {
+            let mut found = listing(&[100, 200], &[]);
+            found.snapshots[1].1.corrupt_alarm = true;
+            found
+        };
+        let all = Candidates::of(found(), Location::Directory("/srv"), "prod", None).unwrap();
+        assert_eq!(all.verified.len(), 1);
+        let lines = all.describe(&all.verified[0].1, 200);
+        assert_eq!(lines[1], format!("The newer snapshot {} is skipped: {UNDER_ALARM}", name(200)));
+        assert!(named(found(), &name(200)).unwrap().is_some());
     }
 
     #[test]

@@ -1,22 +1,19 @@
 //! Retrieval of the snapshot to restore. It is verified on one host, from which the other hosts later copy it.
 
 use formats::backup::Manifest;
-use host::messages::service_request::Action;
-use host::messages::{SaveSnapshotRequest, UnpackSnapshotReply};
+use host::messages::UnpackSnapshotReply;
 use host::{Feed, Host, HostError};
 use planner::artifacts::Digest;
-use planner::etcd::restore::{
-    Foreign, Found, Origin, descendant_id, must_stop_survivors, verified_snapshot_path,
-};
+use planner::etcd::restore::{Foreign, Found, Origin, descendant_id, verified_snapshot_path};
 use planner::etcd::state_directory;
 
+use super::confirmation::origin;
 use super::notices::{UNCERTAIN_KEYS, UNENCRYPTED, UNREADABLE};
 use super::secrets::{Secrets, missing_keys};
 use super::selection::Location;
 use super::verification::Verified;
 use super::{Restore, Source};
 use crate::actions::is_former;
-use crate::engine::most_severe;
 
 impl Restore<'_, '_> {
     pub(super) async fn find(&mut self) -> Result<(), HostError> {
@@ -62,12 +59,7 @@ impl Restore<'_, '_> {
         let known = self.known_clients();
         self.notify(UNREADABLE, missing_keys(&manifest, &known));
         self.warn_of_unreadable(&Secrets::of(&reply.secrets, &known));
-        Ok(Origin {
-            name: manifest.name,
-            cluster: manifest.cluster,
-            resource: manifest.cluster_resource,
-            version: manifest.etcd_version.parse().ok(),
-        })
+        Ok(origin(manifest))
     }
 
     /// Reads the version and the Secrets of a snapshot that has no manifest, and warns of problems that the planner does not refuse.
@@ -151,55 +143,6 @@ impl Restore<'_, '_> {
     /// Returns the staging directory for snapshots that are not verified yet.
     pub(super) fn staging_dir(&self) -> String {
         format!("{}/unproven", state_directory(&self.cluster.run_config.desired.name))
-    }
-
-    async fn snapshot_survivor(&mut self) -> Result<Verified, HostError> {
-        let (desired, wanted) = (&self.cluster.run_config.desired, &self.requested.wanted);
-        if must_stop_survivors(desired, wanted, &self.cluster.assemble()) {
-            return self.snapshot_stopped_survivor().await;
-        }
-        let cluster = &self.cluster;
-        let reported = |key: &String| Some((cluster.status_on(key).ok()?, key.clone()));
-        let furthest = cluster
-            .observations
-            .keys()
-            .filter_map(reported)
-            .max_by_key(|it| (it.0.raft_index, it.0.revision));
-        let Some((status, key)) = furthest else { return self.snapshot_stopped_survivor().await };
-        let dir = self.staging_dir();
-        let saved =
-            self.cluster.save_snapshot_on(&key, (&dir, "survivor"), (status.revision, 1)).await;
-        self.verify_staged(key, saved.map(|()| format!("{dir}/survivor.db")), None).await
-    }
-
-    /// Stops all members and uses the database with the highest revision. This is needed when the members could still accept writes,
-    /// and when no member answers: a member that was started without a quorum serves no client (`ReadyNotify` in etcd's
-    /// `embed/serve.go`).
-    async fn snapshot_stopped_survivor(&mut self) -> Result<Verified, HostError> {
-        let all = self.cluster.observations.iter();
-        let holders = all.filter(|(_, it)| it.facts.is_ours() && it.facts.data.is_some());
-        let keys = holders.map(|it| it.0.clone()).collect();
-        // The database is copied without the WAL, so etcd needs a graceful stop to commit its last writes.
-        self.cluster.stop(&keys, Action::Stop).await?;
-        let (dir, layouts) = (self.staging_dir(), &self.cluster.layouts);
-        let copies = self.cluster.fleet.some(&keys, async |key, host| {
-            let request = SaveSnapshotRequest {
-                member: key.clone(),
-                database: format!("{}/snap/db", layouts[&key].member_path()).into(),
-                directory: dir.clone().into(),
-                name: "survivor".to_owned(),
-                keep: 1,
-                ..SaveSnapshotRequest::default()
-            };
-            host.save_snapshot(request).await
-        });
-        // Fail if any database is unreadable, because it may be the newest.
-        let newest = most_severe(copies.await)?.into_iter().max_by_key(|it| it.1.revision);
-        let (key, _) = newest.ok_or_else(|| self.failed("no reachable host has etcd data"))?;
-        for other in keys.iter().filter(|it| **it != key) {
-            self.clear(other, &dir).await?;
-        }
-        self.verify_staged(key, Ok(format!("{dir}/survivor.db")), None).await
     }
 
     pub(super) async fn clear(&mut self, key: &str, dir: &str) -> Result<(), HostError> {

@@ -4,6 +4,8 @@ use serde_json::{Value as Json, json};
 
 use super::{BUNDLE, HOSTS, Machines, new_engine, plain, with_bundle};
 
+const OTHER_IDENTITY: &str =
+    "AGE-SECRET-KEY-1TXRCGUKQQ0X49LJ9RNEH2KFRHPEDWCX76TNC04UJZ6JN426ATHSSUNGQ9L";
 const UNIT: &str = "kube-apiserver-prod.service";
 
 fn with_ids(mut config: Json, ids: [&str; 3]) -> Json {
@@ -38,4 +40,35 @@ async fn recovers_keys_when_all_machines_are_replaced() {
     let last = config(["4", "5", "6"]);
     terraform.apply_stale(&machines, &last).await.unwrap();
     assert!(terraform.has_empty_plan(&machines, Some(&last)).await);
+}
+
+/// Builds a configuration whose three nodes have new keys, and machines that do not exist yet.
+fn with_new_machines(mut config: Json) -> Json {
+    let node = json!({"host": {"address": "?", "instance_id": "?"}});
+    config["nodes"] = json!({"d": node, "e": node, "f": node});
+    config
+}
+
+#[tokio::test(start_paused = true)]
+async fn opens_bundle_while_addresses_are_unknown() {
+    let (machines, mut terraform) = (Machines::with_etcd(&HOSTS), new_engine());
+    let config = with_ids(with_bundle(&json!(*BUNDLE)), ["1", "2", "3"]);
+    terraform.apply(&machines, Some(&config)).await.unwrap();
+    let config = with_new_machines(config);
+    terraform.plan_only(&machines, &config).await.unwrap();
+
+    for (attribute, value, expected) in [
+        ("recover_from", Json::Null, "would lose the control plane's keys"),
+        ("recover_from", json!("?"), "cannot open `recover_from`"),
+        ("recover_from", json!(BUNDLE[..BUNDLE.len() / 2]), "cannot be recovered"),
+        ("rotations", json!({"encryption_key": 2}), "sealed before `rotations.encryption_key`"),
+    ] {
+        let mut config = config.clone();
+        config[attribute] = value;
+        let error = terraform.plan_only(&machines, &config).await.unwrap_err();
+        assert!(error.contains(expected), "{attribute}: {error}");
+    }
+    terraform.set_identity(OTHER_IDENTITY);
+    let error = terraform.plan_only(&machines, &config).await.unwrap_err();
+    assert!(error.contains("private key of one of `recovery_recipients`"), "{error}");
 }

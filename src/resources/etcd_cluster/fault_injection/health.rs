@@ -37,14 +37,14 @@ scenarios! {
     }
 }
 
-async fn healthy() -> (Arc<Machines>, Terraform) {
+pub(super) async fn healthy() -> (Arc<Machines>, Terraform) {
     let (machines, mut terraform) = (Machines::new(&HOSTS), new_engine());
     terraform.apply(&machines, Some(&config())).await.unwrap();
     assert_eq!(findings(&machines, &terraform).await, "");
     (machines, terraform)
 }
 
-async fn findings(machines: &Arc<Machines>, terraform: &Terraform) -> String {
+pub(super) async fn findings(machines: &Arc<Machines>, terraform: &Terraform) -> String {
     terraform.findings(&terraform.client(machines)).await.join("\n")
 }
 
@@ -53,14 +53,14 @@ async fn keeps_damaged_member_while_hashes_differ() {
     let (machines, mut terraform) = healthy().await;
     let members = machines.clusters();
     damage(&machines);
-    machines.programs().differing.insert(HOSTS[0].to_owned());
+    machines.programs().corrupt(&machines.hosts, HOSTS[0]);
     let found = findings(&machines, &terraform).await;
     let title = "Warning: etcd cluster \"prod\": the damaged member c cannot be rebuilt";
-    assert!(found.starts_with(title) && found.contains("disagree on the hash"), "{found}");
+    assert!(found.contains(title) && found.contains("disagree on the hash"), "{found}");
     terraform.apply(&machines, Some(&config())).await.unwrap();
     assert_eq!(machines.clusters(), members);
 
-    machines.programs().differing.clear();
+    machines.host(HOSTS[0]).wipe("/var/lib/etcd/prod/member/wrong");
     terraform.apply(&machines, Some(&config())).await.unwrap();
     assert_ne!(machines.clusters(), members);
     assert_eq!(findings(&machines, &terraform).await, "");

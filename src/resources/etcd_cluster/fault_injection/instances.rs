@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use formats::wal::Owner;
 use serde_json::{Value as Json, json};
 
 use super::{HOSTS, Machines, Scenario, new_engine, scenario, spec};
 use crate::tests::fake_engine::scenarios;
 
+const MEMBER: &str = "/var/lib/etcd/prod/member";
 const UNIT: &str = "etcd-prod.service";
 
 fn with_ids(ids: [&str; 3]) -> Json {
@@ -15,6 +17,81 @@ fn with_ids(ids: [&str; 3]) -> Json {
         config["members"][key]["host"]["instance_id"] = id.into();
     }
     config
+}
+
+/// Replaces the machine `to` by one that has nothing but the data that is now on `from`.
+fn attach_volume(machines: &Machines, from: usize, to: usize) {
+    let ids = machines.host(HOSTS[from]).file(&format!("{MEMBER}/id")).unwrap();
+    let (cluster, member) = str::from_utf8(&ids).unwrap().split_once(' ').unwrap();
+    let [cluster, member] = [cluster, member].map(|it| u64::from_str_radix(it, 16).unwrap());
+    let host = machines.host(HOSTS[to]);
+    host.rebuild(&format!("new {to}"));
+    host.make_directory("/var/lib/etcd/prod");
+    host.make_directory(MEMBER);
+    host.edit(&format!("{MEMBER}/id"), &ids);
+    host.edit(&format!("{MEMBER}/wal/0.wal"), &Owner { member, cluster }.sample());
+    machines.forgive();
+}
+
+#[tokio::test(start_paused = true)]
+async fn keeps_member_whose_volume_moves() {
+    for (members, to) in [("a1 b2 c3", 2), ("a1 b2 c4", 3)] {
+        let (machines, mut terraform) = (Machines::new(&HOSTS), new_engine());
+        terraform.apply(&machines, Some(&with_ids(["1", "2", "3"]))).await.unwrap();
+        let ids = || machines.clusters().into_values().flatten().map(|it| it.0).collect::<Vec<_>>();
+        let before = ids();
+        attach_volume(&machines, 2, to);
+        if to != 2 {
+            machines.host(HOSTS[2]).rebuild("destroyed");
+            machines.host(HOSTS[2]).set_unreachable(true);
+        }
+        let mut config = with_ids(["1", "2", "4"]);
+        config["members"]["c"] = spec(members, json!({}))["members"]["c"].clone();
+        config["members"]["c"]["host"]["instance_id"] = "4".into();
+        terraform.apply_stale(&machines, &config).await.unwrap();
+        assert!(machines.host(HOSTS[to]).runs(UNIT), "{members}");
+        assert!(terraform.has_empty_plan(&machines, Some(&config)).await);
+        assert_eq!((ids(), machines.violations()), (before, Vec::new()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rebuilds_member_with_copy_of_volume() {
+    // The copy is from another member, or from the old machine, which still runs.
+    for (members, from, to) in [("a1 b2 c3", 1, 2), ("a1 b2 c4", 2, 3)] {
+        let (machines, mut terraform) = (Machines::new(&HOSTS), new_engine());
+        terraform.apply(&machines, Some(&with_ids(["1", "2", "3"]))).await.unwrap();
+        attach_volume(&machines, from, to);
+        let data = || machines.host(HOSTS[to]).file(&format!("{MEMBER}/id"));
+        let (copy, mut config) = (data(), with_ids(["1", "2", "4"]));
+        config["members"]["c"] = spec(members, json!({}))["members"]["c"].clone();
+        config["members"]["c"]["host"]["instance_id"] = "4".into();
+        terraform.apply_stale(&machines, &config).await.unwrap();
+        assert!(machines.host(HOSTS[to]).runs(UNIT) && data() != copy, "{members}");
+        assert!(terraform.has_empty_plan(&machines, Some(&config)).await);
+        assert_eq!(machines.violations(), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn uses_volumes_without_quorum() {
+    for moved in [&[1, 2][..], &[0, 1, 2]] {
+        let (machines, mut terraform) = (Machines::new(&HOSTS), new_engine());
+        let mut config = spec("a1 b2 c3", json!({}));
+        terraform.apply(&machines, Some(&config)).await.unwrap();
+        for host in moved {
+            attach_volume(&machines, *host, *host);
+            let key = machines.host(HOSTS[*host]).host_key();
+            config["members"][["a", "b", "c"][*host]]["host"]["host_key"] = key.into();
+        }
+        if moved.len() == 3 {
+            let error = terraform.apply(&machines, Some(&config)).await.unwrap_err();
+            assert!(error.contains("the data of the cluster is on a, b, c"), "{error}");
+            config["restore"] = json!({"generation": 1, "from": "survivor"});
+        }
+        terraform.apply(&machines, Some(&config)).await.unwrap();
+        assert!(terraform.has_empty_plan(&machines, Some(&config)).await);
+    }
 }
 
 scenarios! {

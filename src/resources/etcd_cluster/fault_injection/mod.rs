@@ -3,6 +3,8 @@
 mod addresses;
 mod binaries;
 mod ca_rotation;
+mod corruption;
+mod destroyed_machines;
 mod health;
 mod instances;
 mod pace;

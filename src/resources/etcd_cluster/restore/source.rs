@@ -10,7 +10,7 @@ use crate::provider::{Client, Unresolved};
 
 /// The configured source of the data. A snapshot name of `None` selects the newest verified snapshot.
 pub(super) enum ConfiguredSource<'a> {
-    Survivor,
+    Survivor(Option<&'a String>),
     File(&'a String),
     Store(&'a String, Option<&'a String>),
     Directory(&'a String, Option<&'a String>),
@@ -20,7 +20,7 @@ impl<'a> ConfiguredSource<'a> {
     /// Reads the source from `restore`. Returns `None` while it is unknown.
     pub(super) fn of(restore: &'a RestoreModel) -> Option<Self> {
         if restore.from.known()? == "survivor" {
-            return Some(Self::Survivor);
+            return (!restore.member.is_unknown()).then(|| Self::Survivor(restore.member.known()));
         }
         if let Value::Known(file) = &restore.file {
             return Some(Self::File(file));
@@ -34,7 +34,7 @@ impl<'a> ConfiguredSource<'a> {
 
     pub(super) fn source(&self, client: &Client) -> Result<Source, Unresolved> {
         Ok(match self {
-            Self::Survivor => Source::Survivor,
+            Self::Survivor(_) => Source::Survivor,
             Self::File(file) => Source::File(file.into()),
             Self::Store(store, snapshot) => {
                 let store = client.object_store(store, &at("store"))?;
@@ -51,7 +51,8 @@ impl<'a> ConfiguredSource<'a> {
 impl fmt::Display for ConfiguredSource<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (placement, snapshot) = match self {
-            Self::Survivor => return f.write_str("the data of a member that is left"),
+            Self::Survivor(None) => return f.write_str("the data of a member that is left"),
+            Self::Survivor(Some(member)) => return write!(f, "the data of the member {member}"),
             Self::File(file) => return write!(f, "the snapshot in the file {file}"),
             Self::Store(store, snapshot) => (format!("the store {store}"), snapshot),
             Self::Directory(path, snapshot) => ((*path).clone(), snapshot),

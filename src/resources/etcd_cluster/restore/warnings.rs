@@ -7,6 +7,7 @@ use tfplugin::diagnostics::Diagnostics;
 use tfplugin::path::Path;
 use tokio::time::timeout;
 
+use super::guard::check_source;
 use super::raises_generation;
 use crate::actions::former_key;
 use crate::provider::Client;
@@ -15,7 +16,7 @@ use crate::shared::fleet::{combined_warning, fleet};
 use crate::shared::host_resource::{HostResource as _, OnHosts};
 
 /// The time for which a plan waits for the hosts and the object store.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Makes one warning of the paragraphs under each title.
 pub(in crate::resources::etcd_cluster) fn warnings(
@@ -25,7 +26,8 @@ pub(in crate::resources::etcd_cluster) fn warnings(
     all.map(|it| it.at(Path::root("restore"))).collect()
 }
 
-/// Looks up the snapshot, if the plan raises the generation and all values are known. A failed lookup is only a warning.
+/// Looks up the snapshot, if the plan raises the generation and all values are known. A failed lookup is only a warning, unless
+/// the plan destroys the machines that have the current data.
 pub(in crate::resources::etcd_cluster) async fn preview(
     client: &Client,
     change: &Planning<OnHosts<EtcdCluster>>,
@@ -33,6 +35,9 @@ pub(in crate::resources::etcd_cluster) async fn preview(
     let prior = change.prior.as_ref().map(|it| &it.state);
     if raises_generation(prior, &change.planned) != Some(true) {
         return Diagnostics::new();
+    }
+    if let Some(error) = Box::pin(check_source(client, change)).await {
+        return error.into();
     }
     let id = prior.map(|it| it.id.or_default()).unwrap_or_default();
     let wanted = EtcdCluster::with_secrets(&change.planned, &change.config);

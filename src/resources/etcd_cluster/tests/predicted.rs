@@ -46,11 +46,8 @@ async fn replaces_corrupt_member() {
     let reported = with_degraded(json!({}), &[("b", DegradedMember::Corrupt)]).await;
     let steps: Vec<_> = reported.steps.iter().map(String::as_str).collect();
     assert_eq!(
-        steps[..2],
-        [
-            "remove b from the cluster: its data differs from the other members' data (CORRUPT)",
-            "clear the CORRUPT alarm of the removed member 2"
-        ]
+        steps[0],
+        "remove b from the cluster: its data differs from the other members' data (CORRUPT)"
     );
     assert!(steps.contains(
         &"stop etcd on b and rename its data to `*.aside-*`: it is left over from a removed member"

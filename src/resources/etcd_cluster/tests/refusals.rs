@@ -261,8 +261,8 @@ async fn warns_of_reduced_fault_tolerance() {
     let check = async |from: &str, to: &str, expected: &[&str]| {
         let (from, to) = (json!({"members": members(from)}), json!({"members": members(to)}));
         let found = plan_of(Some(&from), &to).await;
-        let reported: Vec<_> = found.iter().map(Diagnostic::detail).collect();
-        assert_eq!(reported, expected);
+        let reduced = found.iter().filter(|it| it.summary().starts_with("Reduced"));
+        assert_eq!(reduced.map(Diagnostic::detail).collect::<Vec<_>>(), expected);
         assert!(!found.has_errors());
     };
     check("a b c", "a b c", &[]).await;

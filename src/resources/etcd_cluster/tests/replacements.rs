@@ -62,10 +62,51 @@ async fn refuses_more_replacements_than_tolerated() {
     assert!(!is_refused("---", &json!({"members": "?"}), "...").await);
 }
 
+/// Returns `members` from entries such as `a1x`: the key, the last octet of the address, and the ID.
+fn entries(text: &str) -> Json {
+    let member = |it: &str| {
+        let address =
+            if &it[1..2] == "?" { "?".to_owned() } else { format!("192.0.2.{}", &it[1..2]) };
+        let id = Some(&it[2..]).filter(|it| !it.is_empty());
+        (it[..1].to_owned(), json!({"host": {"address": address, "instance_id": id}}))
+    };
+    json!({"members": Json::Object(text.split(' ').map(member).collect())})
+}
+
 #[tokio::test]
-async fn accepts_restore_and_lost_hosts() {
-    let restore = json!({"restore": {"generation": 1, "file": "/a"}});
-    assert!(!is_refused("123", &edited(with_ids("???"), &restore), "...").await);
+async fn counts_removed_entries() {
+    for (after, expected) in [
+        ("a11 d4? e5?", true),
+        ("a11 d?? e??", true),
+        ("a11", true),
+        ("d?? e?? f??", true),
+        ("a11 b22 d??", false),
+        ("a11 b22", false),
+        ("d11 e22 f33", false),
+        ("d?1 e?2 f?3", false),
+    ] {
+        assert_eq!(is_refused("123", &entries(after), "...").await, expected, "{after}");
+    }
+    assert!(is_refused("123", &entries("a11 b22 d??"), ".s.").await);
+    let steps =
+        reported(Some(&with_ids("123")), &entries("a11 b22 d44"), refreshed("...")).await.steps;
+    assert!(steps[0].starts_with("remove c from the cluster"), "{steps:?}");
+}
+
+#[tokio::test]
+async fn names_leaving_machines_without_id() {
+    let warning = async |after: &str| {
+        let diags = plan_of(Some(&with_ids("---")), &entries(after)).await;
+        let found = diags.iter().find(|it| it.summary().contains("must keep running"));
+        found.map(|it| it.detail().to_owned()).unwrap_or_default()
+    };
+    assert!(warning("a1 d4 e5").await.contains("machines of b, c must keep running"));
+    assert_eq!(warning("a1 b2 d4").await, "");
+    assert_eq!(warning("d1 e2 f3").await, "");
+}
+
+#[tokio::test]
+async fn accepts_lost_hosts() {
     let lost = edited(with_ids("1??"), &json!({"lost_hosts": ["b", "c"]}));
     assert!(!is_refused("123", &lost, ".uu").await);
     assert!(is_refused("123", &lost, "...").await);

@@ -116,10 +116,17 @@ fn upgraded() -> Json {
     spec(2, &json!({"version": "1.34.5"}))
 }
 
+fn renamed() -> Json {
+    spec(2, &json!({"name": "general"}))
+}
+
 scenarios! {
     creates_and_grows {
         creates = Scenario::new(&FIXTURE, &[], unchanged(2));
         adds_node = Scenario::new(&FIXTURE, &[unchanged(1)], unchanged(2));
+    }
+    is_renamed {
+        renames = Scenario::new(&FIXTURE, &[unchanged(2)], renamed());
     }
     upgrades_shrinks_and_destroys {
         upgrades = Scenario::new(&FIXTURE, &[unchanged(2)], upgraded());
@@ -189,6 +196,36 @@ async fn rewrites_released_files_without_restart() {
 
     pool.apply_without_restart(&unchanged(2)).await;
     assert_eq!(released.map(|it| host.file(it.0)), corrected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn renames_pool_while_host_is_down() {
+    let mut pool = Running::new().await;
+    let down = pool.machines.host(HOSTS[2]).clone();
+    down.set_unreachable(true);
+    pool.apply_without_restart(&renamed()).await;
+    for name in ["w1", "w2"] {
+        let labels = &pool.node(name)["metadata"]["labels"];
+        assert_eq!(labels["node-restriction.kubernetes.io/ha-pool"], "general");
+    }
+    let objects = serde_json::to_string(&pool.machines.programs().objects.all).unwrap();
+    assert!(objects.contains(r#""terraform-ha.io/pool":"general""#), "{objects}");
+    assert!(!objects.contains(r#""terraform-ha.io/pool":"workers""#), "{objects}");
+
+    down.set_unreachable(false);
+    pool.apply_without_restart(&renamed()).await;
+    assert!(down.record("node_pool-general").is_some());
+    assert_eq!(down.record("node_pool-workers"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn refuses_plan_on_machines_of_another_pool() {
+    let pool = Running::new().await;
+    for (config, hint) in [(renamed(), "`moved` block"), (unchanged(2), "terraform import")] {
+        let error = new_engine().plan_only(&*pool.machines, &config).await.unwrap_err();
+        assert!(error.contains("\"workers\" with the id"), "{error}");
+        assert!(error.contains("the machines of w1, w2") && error.contains(hint), "{error}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

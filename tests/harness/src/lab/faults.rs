@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::lab::Lab;
 use crate::lab::cgroup;
 use crate::lab::network::{self, End};
-use crate::lab::program::within;
+use crate::lab::program::{run, within};
 
 /// Timeout for an orderly shutdown or reboot.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_mins(1);
@@ -106,6 +106,14 @@ impl Lab {
     /// Silently drops the packets from `from` to `to` that are longer than `mtu` bytes, as a misconfigured tunnel does.
     pub fn limit_mtu(&self, mtu: u16, from: End, to: End) {
         network::drop_large(self.name(), mtu, from, to);
+    }
+
+    /// Limits the rate at which the host receives, until its next start.
+    pub fn limit_rate(&self, host: usize, megabits: u32) {
+        let port = network::port(&self.hosts[host].machine);
+        let line =
+            format!("qdisc add dev {port} root tbf rate {megabits}mbit burst 64kb latency 100ms");
+        run("tc", &line.split(' ').collect::<Vec<_>>()).unwrap();
     }
 
     /// Undoes `isolate`, `partition`, `block`, `block_port`, `limit_mtu` and `lose`.

@@ -33,6 +33,8 @@ pub(super) async fn on_schedule(reporter: Reporter<'_>) {
     while let Some(due) = drill_due(&schedule, done, settings.member.rank) {
         if let Ok(left @ 1..) = u64::try_from(due - clock::seconds()) {
             sleep(Duration::from_secs(left).min(MAX_SLEEP)).await;
+            // A clock that was ahead must not suspend the drills.
+            done = done.min(clock::seconds());
             continue;
         }
         // A member that is starting or has no quorum says nothing about the snapshots, so the drill waits for it.

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use formats::backup::pages::check;
-use formats::backup::{Found, Listed, Manifest, Selection, Settings, UnixSeconds, drill_candidate};
+use formats::backup::{
+    Found, Listed, Manifest, Selection, Settings, UnixSeconds, drill_candidate, is_future, time_in,
+};
 use sha256::hex;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -19,6 +21,7 @@ use crate::backup::take::blocking;
 use crate::backup::upload;
 use crate::error::AgentError;
 use crate::files::path_handle::{HostPath, Root};
+use crate::system::clock;
 
 /// The delay before a snapshot that looks damaged is listed again. Its files may just have been in the middle of being added or removed.
 const RECHECK: Duration = Duration::from_secs(2);
@@ -34,11 +37,18 @@ pub(super) async fn newest(
 ) -> Result<Option<Manifest>, AgentError> {
     let resource = &settings.cluster.resource;
     let listed = if settings.store.is_some() { Listed::Store(covered) } else { Listed::Directory };
-    if let Ok(found) = drill_candidate(list(root, settings).await?, resource, listed) {
+    if let Ok(found) = drill_candidate(list_past(root, settings).await?, resource, listed) {
         return Ok(found);
     }
     sleep(RECHECK).await;
-    drill_candidate(list(root, settings).await?, resource, listed).map_err(AgentError::Refused)
+    drill_candidate(list_past(root, settings).await?, resource, listed).map_err(AgentError::Refused)
+}
+
+/// Lists the snapshots that are not dated in the future. One of those would count as the newest for as long as it exists.
+async fn list_past(root: &Arc<Root>, settings: &Settings) -> Result<Vec<Found>, AgentError> {
+    let mut all = list(root, settings).await?;
+    all.retain(|found| time_in(&found.name).is_none_or(|it| !is_future(it, clock::seconds())));
+    Ok(all)
 }
 
 /// Lists the snapshots at the destination, including those of other clusters with the same name.

@@ -42,7 +42,7 @@ mod woken;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::lineage::{are_related, descendant_id};
-pub use self::next::{next, unfinished_generation};
+pub use self::next::{next, refuse_origin, unfinished_generation};
 pub use self::predict::predict;
 pub use self::refusal::{Refusal, Subject};
 pub use self::steps::Step;
@@ -66,6 +66,8 @@ pub struct Wanted {
     pub source: String,
     /// True if the snapshot is taken from a surviving member.
     pub is_from_survivor: bool,
+    /// The surviving member whose data is kept. `None` selects the most recent data.
+    pub member: Option<Name>,
     /// True if the current data may be discarded although the cluster has a quorum.
     pub discards: bool,
     /// True if the user confirms that unknown or unreachable API servers are stopped.

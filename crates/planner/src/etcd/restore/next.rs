@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::{
-    Begun, Foreign, Found, Observed, Progress, Refusal, Step, Wanted, are_related,
+    Begun, Foreign, Found, Observed, Origin, Progress, Refusal, Step, Wanted, are_related,
     must_stop_survivors,
 };
 use crate::Next;
@@ -13,7 +13,7 @@ use crate::etcd::next::{name_disk, refuse_hosts};
 use crate::etcd::observed::{Facts, Former, Host, Unit};
 use crate::etcd::rescue::reconfigure;
 use crate::etcd::view::others;
-use crate::etcd::{self, Desired, Name};
+use crate::etcd::{self, ClusterName, Desired, Name, Version};
 
 /// Returns the generation of an interrupted restore that must be finished, because some hosts have already switched to its data.
 pub fn unfinished_generation<'a>(
@@ -195,7 +195,7 @@ fn find(
         };
     }
     if wanted.is_from_survivor
-        && let Some(decision) = start_survivors(desired, observed, hosts)
+        && let Some(decision) = start_survivors(desired, wanted, observed, hosts)
     {
         return decision;
     }
@@ -205,12 +205,21 @@ fn find(
 /// Starts the surviving members and waits for them. The most recent data can be chosen only after all of them have reported.
 fn start_survivors(
     desired: &Desired,
+    wanted: &Wanted,
     observed: &Observed,
     hosts: &[MemberView],
 ) -> Option<Next<Step, Refusal>> {
-    let holds = |it: &MemberView| it.facts.is_ours() && it.facts.data.is_some();
-    if !hosts.iter().any(holds) {
-        return Some(Next::Refuse(Refusal::NoSurvivor));
+    let is_chosen = |it: &MemberView| wanted.member.as_ref().is_none_or(|name| name == it.name);
+    let has_data = |it: &MemberView| it.facts.has_member_data() && is_chosen(it);
+    let unowned = names(hosts, |it| has_data(it) && !it.facts.is_ours());
+    if !unowned.is_empty() {
+        return Some(Next::Act(Step::PrepareHost(etcd::Step::TakeOwnership { hosts: unowned })));
+    }
+    // A new machine with an old data volume has no unit. Its database is read from the disk.
+    let holds = |it: &MemberView| has_data(it) && it.facts.unit != Unit::Absent;
+    if !hosts.iter().any(has_data) {
+        let refusal = wanted.member.clone().map_or(Refusal::NoSurvivor, Refusal::EmptyMember);
+        return Some(Next::Refuse(refusal));
     }
     let unheard = hosts.iter().filter(|it| holds(it) && !observed.heard.contains(it.name));
     if let Some(step) = relocate(desired, unheard) {
@@ -251,19 +260,27 @@ fn refuse_snapshot(desired: &Desired, wanted: &Wanted, found: &Found) -> Option<
     if let Some(foreign) = &found.foreign {
         return refuse_foreign(desired, foreign);
     }
-    let origin = found.origin.as_ref()?;
+    refuse_origin(&desired.name, desired.version, wanted, found.origin.as_ref()?)
+}
+
+/// Returns a refusal if a manifest names a cluster that is unrelated to `cluster`, or another minor version than that of `version`.
+pub fn refuse_origin(
+    cluster: &ClusterName,
+    version: Version,
+    wanted: &Wanted,
+    origin: &Origin,
+) -> Option<Refusal> {
     let is_same = match &wanted.resource {
         Some(resource) => are_related(resource, &origin.resource),
-        None => origin.cluster == desired.name.to_string(),
+        None => origin.cluster == cluster.as_str(),
     };
     let name = origin.name.clone();
     if !is_same {
         let (cluster, resource) = (origin.cluster.clone(), origin.resource.clone());
         return Some(Refusal::OtherCluster { name, cluster, resource });
     }
-    let is_fit = origin.version.is_some_and(|it| it.minor == desired.version.minor);
-    let (version, wanted) = (origin.version, desired.version);
-    (!is_fit).then_some(Refusal::OtherMinor { name, version, wanted })
+    let is_fit = origin.version.is_some_and(|it| it.minor == version.minor);
+    (!is_fit).then_some(Refusal::OtherMinor { name, version: origin.version, wanted: version })
 }
 
 /// Returns a refusal if etcd cannot start from a snapshot without a manifest, or if no API server can read its Secrets. As in an

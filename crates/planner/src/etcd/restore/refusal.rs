@@ -95,6 +95,11 @@ pub enum Refusal {
     /// No surviving member has data from which to take a snapshot.
     #[error("no reachable host has data of the cluster: restore from a snapshot instead")]
     NoSurvivor,
+    /// The member whose data should be kept has no data.
+    #[error(
+        "{0} has no data of the cluster: set `restore.member` to a key of `members` whose host has data"
+    )]
+    EmptyMember(Name),
     /// `members` changed after an unfinished restore of this generation had replaced data.
     #[error(
         "an unfinished restore has already replaced the data for other `members`: set `members` back and apply to finish it. To restore again onto the new members instead, stop etcd on the machines that you took out of `members`, and raise `restore.generation` to {}",
@@ -132,7 +137,7 @@ impl Refusal {
             Self::UnreadableSecrets(_) => {
                 "No control plane can decrypt the Secrets in the snapshot"
             }
-            Self::NoSurvivor => "No surviving etcd member to restore from",
+            Self::NoSurvivor | Self::EmptyMember(_) => "No surviving etcd member to restore from",
             Self::OtherMembers(_) => "`members` changed during a restore",
         }
     }
@@ -151,6 +156,7 @@ impl Refusal {
             }
             Self::UnreadableSecrets(_) => Subject::Restore(Some("allow_unreadable_secrets")),
             Self::OtherMembers(_) => Subject::Restore(Some("generation")),
+            Self::EmptyMember(_) => Subject::Restore(Some("member")),
             Self::NoSurvivor => Subject::Restore(Some("from")),
         }
     }

@@ -80,6 +80,7 @@ impl World {
         };
         let machines = desired.members.keys().enumerate().map(machine).collect();
         let wanted = Wanted {
+            member: None,
             generation: 1,
             source: "x".to_owned(),
             is_from_survivor: false,

@@ -10,6 +10,7 @@ use crate::etcd::{self, Desired};
 
 fn wanted() -> Wanted {
     Wanted {
+        member: None,
         generation: 1,
         source: "the snapshot x".to_owned(),
         is_from_survivor: false,

@@ -5,7 +5,8 @@ use crate::etcd::observed::{Facts, Host, quorum};
 use crate::etcd::view::others;
 use crate::etcd::{Desired, Observed};
 
-/// Returns true if the restore has started members, and enough members have data to form a quorum.
+/// Returns true if the user has chosen the surviving member, or if the restore has started members and enough members have data to form
+/// a quorum.
 ///
 /// Such a quorum is no reason to refuse the restore. It may accept writes, however, so all members must stop before the data is copied.
 /// Returns false if the user accepts the loss of writes.
@@ -25,6 +26,5 @@ pub fn must_stop_survivors(desired: &Desired, wanted: &Wanted, observed: &Observ
     let intact = hosts.filter_map(Host::seen).filter(is_intact).count();
     wanted.is_from_survivor
         && !wanted.discards
-        && is_woken
-        && quorum(observed.last_voters.len()) <= intact
+        && (wanted.member.is_some() || is_woken && quorum(observed.last_voters.len()) <= intact)
 }

@@ -241,6 +241,7 @@ impl World {
                 names.iter().all(|it| lacks(std::slice::from_ref(it)))
             }
             Refusal::Unhealthy(_) => is_down,
+            Refusal::Inconsistent(_) => self.is_final(refusal),
             Refusal::NoRoom { .. } => {
                 (0..self.machines.len()).any(|at| self.is_tight(at) && self.machines[at].is_full)
             }
@@ -275,8 +276,8 @@ impl World {
     /// Returns true if only a different spec or a restore can resolve the refusal.
     pub(super) fn is_final(&self, refusal: &Refusal) -> bool {
         match refusal {
-            // In a cluster of two, a corrupt member cannot be removed.
-            Refusal::WouldLoseQuorum { .. } => {
+            // Without a majority that agrees, a corrupt member cannot be removed.
+            Refusal::WouldLoseQuorum { .. } | Refusal::Inconsistent(_) => {
                 self.living().is_some_and(|it| !self.rings[it].corrupt.is_empty())
             }
             Refusal::QuorumLost { .. } | Refusal::NothingLeft | Refusal::FormerUnreachable(_) => {

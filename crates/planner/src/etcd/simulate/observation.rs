@@ -89,15 +89,19 @@ impl World {
                 status: runs.filter(|_| self.is_active(at, peer.id)).map(status),
             }
         };
+        let members: Vec<_> = ring.peers.iter().map(member).collect();
+        let compared = members.iter().filter(|it| it.is_healthy() && !it.is_learner);
+        let groups: (BTreeSet<_>, BTreeSet<_>) =
+            compared.map(|it| it.id).partition(|it| ring.corrupt.contains(it));
         Cluster {
             id: ring.id,
-            members: ring.peers.iter().map(member).collect(),
+            members,
             alarms: {
                 let corrupt = ring.corrupt.iter().map(|it| (*it, Alarm::Corrupt));
                 corrupt.chain(ring.full.map(|it| (it, Alarm::NoSpace))).collect()
             },
             is_settled: ring.unsettled == 0,
-            hashes: Hashes::Equal,
+            hashes: Hashes::grouped(<[_; 2]>::from(groups)),
         }
     }
 }

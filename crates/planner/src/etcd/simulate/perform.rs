@@ -377,7 +377,7 @@ impl World {
                 let is_asked =
                     host.as_ref().is_none_or(|it| !self.desired.members.contains_key(it));
                 ensure(
-                    !(was_active && is_asked) || self.done.snapshot,
+                    !(was_active && is_asked) || self.done.snapshot || is_corrupt,
                     "shrinks without a snapshot",
                 )
             }

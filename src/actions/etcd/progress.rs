@@ -1,0 +1,120 @@
+//! The judgement whether a member that does not serve is still starting, or is stuck.
+//!
+//! A learner first receives the whole database, and every member reads its database before it serves. Both take as long as the size of
+//! the data requires, and a restart would begin them again. A member is therefore stuck only once it has stopped making progress.
+#![expect(clippy::disallowed_methods, reason = "measures how long members have made no progress")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A member that has neither served nor made progress for this long counts as stuck.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
+/// The processor time that counts as progress within `STUCK_AFTER`. A member that only waits for its peers uses less.
+const CPU: Duration = Duration::from_secs(5);
+/// The number of received or read bytes that counts as progress.
+const BYTES: u64 = 256 << 10;
+/// The assumed speed of a slow disk in bytes per second. No counter changes while etcd waits for a received database to reach the disk.
+const SYNC_SPEED: u64 = 20 << 20;
+
+/// The counters that show the progress of a member's process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Work {
+    /// The ID of the unit's main process, or 0 if there is none.
+    pub(super) process: u32,
+    pub(super) cpu: Duration,
+    /// The bytes that the process has read from its disks.
+    pub(super) read: u64,
+    /// The size in bytes of the database and of any copy that is being received.
+    pub(super) size: u64,
+}
+
+/// The time at which each member that does not serve counts as stuck, by fleet key.
+#[derive(Debug, Default)]
+pub(super) struct Deadlines(BTreeMap<String, Deadline>);
+
+#[derive(Debug)]
+struct Deadline {
+    at: Instant,
+    /// The counters at the last progress.
+    mark: Work,
+}
+
+impl Deadlines {
+    /// Records an observation of the members that run but do not serve. All other members are forgotten.
+    pub(super) fn update(&mut self, waiting: &BTreeMap<String, Work>) {
+        self.0.retain(|key, _| waiting.contains_key(key));
+        for (key, work) in waiting {
+            let first = Deadline { at: Instant::now() + STUCK_AFTER, mark: *work };
+            let Deadline { at, mark } = self.0.entry(key.clone()).or_insert(first);
+            if mark.process == 0 {
+                *mark = *work;
+            }
+            let has_advanced = mark.cpu + CPU <= work.cpu
+                || mark.read + BYTES <= work.read
+                || BYTES <= mark.size.abs_diff(work.size);
+            // The work of a later process does not count: a member in a crash loop is as unavailable as one that hangs.
+            if mark.process == work.process && has_advanced {
+                let sync = Duration::from_secs(work.size / SYNC_SPEED);
+                (*at, *mark) = (Instant::now() + STUCK_AFTER + sync, *work);
+            }
+        }
+    }
+
+    /// Forgets the members on these hosts, because they were just started.
+    pub(super) fn reset(&mut self, keys: &BTreeSet<String>) {
+        self.0.retain(|key, _| !keys.contains(key));
+    }
+
+    pub(super) fn is_stuck(&self, key: &str) -> bool {
+        self.0.get(key).is_some_and(|it| it.at <= Instant::now())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Observes a member every second. Returns the first second at which it is stuck, if that happens within an hour.
+    async fn stuck_at(work: impl Fn(u64) -> Work) -> Option<u64> {
+        let mut deadlines = Deadlines::default();
+        for second in 0..3600 {
+            deadlines.update(&[("a".to_owned(), work(second))].into());
+            if deadlines.is_stuck("a") {
+                return Some(second);
+            }
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+        None
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waits_while_member_makes_progress() {
+        let idle = Work { process: 7, ..Work::default() };
+        assert_eq!(stuck_at(|it| Work { size: it << 16, ..idle }).await, None);
+        assert_eq!(stuck_at(|it| Work { read: it << 20, ..idle }).await, None);
+        assert_eq!(
+            stuck_at(|it| Work { cpu: Duration::from_millis(it * 500), ..idle }).await,
+            None
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn gives_up_without_progress() {
+        let idle = Work { process: 7, ..Work::default() };
+        assert_eq!(
+            stuck_at(|it| Work { cpu: Duration::from_millis(it * 50), ..idle }).await,
+            Some(30)
+        );
+        // A transfer that stalls at 100 MiB.
+        assert_eq!(stuck_at(|it| Work { size: it.min(100) << 20, ..idle }).await, Some(135));
+        // systemd starts a new process every 5 s, and each one reads the database.
+        let looping = |it: u64| Work {
+            process: u32::try_from(it / 5 + 1).unwrap(),
+            read: (it % 5) << 20,
+            ..idle
+        };
+        assert_eq!(stuck_at(looping).await, Some(34));
+    }
+}

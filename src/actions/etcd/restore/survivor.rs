@@ -1,0 +1,105 @@
+//! The choice of a surviving member, and the snapshot of its data.
+
+use std::collections::BTreeSet;
+
+use host::HostError;
+use host::messages::SaveSnapshotRequest;
+use host::messages::service_request::Action;
+use planner::etcd::restore::must_stop_survivors;
+use planner::etcd::{Exit, MemberId, Unit};
+
+use super::Restore;
+use super::verification::Verified;
+use crate::actions::etcd::hashes::compare;
+use crate::engine::most_severe;
+
+/// The reason why the provider does not choose among the survivors.
+const DISAGREEMENT: &str = "the members have different data, and no majority shows which is correct. Set `restore.member` to the member whose data to keep";
+
+impl Restore<'_, '_> {
+    /// Takes and verifies a snapshot of the member that the user has chosen, or else of the one with the most recent correct data.
+    pub(super) async fn snapshot_survivor(&mut self) -> Result<Verified, HostError> {
+        let candidates = self.candidates().await?;
+        let (cluster, wanted) = (&self.cluster, &self.requested.wanted);
+        let observed = cluster.assemble();
+        // A member that has restarted without a quorum answers no client (`ReadyNotify` in etcd's `embed/serve.go`). It may still have
+        // more recent data than the members that answer.
+        let is_silent =
+            |key: &String| !cluster.round.has(key) && !cluster.observations[key].shows_damage();
+        let must_stop = must_stop_survivors(&cluster.run_config.desired, wanted, &observed)
+            || observed.cluster.is_none() && candidates.iter().any(is_silent);
+        let reported = candidates.iter().filter_map(|it| Some((cluster.status_on(it).ok()?, it)));
+        let furthest = reported.max_by_key(|it| (it.0.raft_index, it.0.revision));
+        let Some((status, key)) = furthest.filter(|_| !must_stop) else {
+            return self.snapshot_stopped_survivor(&candidates).await;
+        };
+        let dir = self.staging_dir();
+        let saved =
+            self.cluster.save_snapshot_on(key, (&dir, "survivor"), (status.revision, 1)).await;
+        self.verify_staged(key.clone(), saved.map(|()| format!("{dir}/survivor.db")), None).await
+    }
+
+    /// Returns the fleet keys of the hosts that have data of the cluster.
+    fn holders(&self) -> BTreeSet<String> {
+        let all = self.cluster.observations.iter();
+        let holders = all.filter(|(_, it)| it.facts.is_ours() && it.facts.has_member_data());
+        holders.map(|it| it.0.clone()).collect()
+    }
+
+    /// Returns the hosts whose data may be kept. Fails if their data differs and no majority agrees.
+    async fn candidates(&self) -> Result<BTreeSet<String>, HostError> {
+        let (cluster, mut holders) = (&self.cluster, self.holders());
+        if let Some(member) = &self.requested.wanted.member {
+            holders.retain(|it| it == member.as_str());
+            return Ok(holders);
+        }
+        let answers: Vec<_> = cluster.round.voters().map(|it| it.1).collect();
+        let observed = cluster.assemble();
+        let voters = observed.last_voters.len().max(answers.len());
+        let minority = compare(&answers).await.minority(voters);
+        let minority = minority.ok_or_else(|| self.failed(DISAGREEMENT))?;
+        let disagrees = |key: &String| {
+            let exit = cluster.observations[key].facts.exit.as_ref();
+            !cluster.round.has(key) && exit.is_some_and(Exit::is_disagreement)
+        };
+        if observed.cluster.is_none() && holders.iter().any(disagrees) {
+            return Err(self.failed(DISAGREEMENT));
+        }
+        let is_outvoted = |key: &String| {
+            let holds = |it: &MemberId| cluster.observations[key].holds(*it);
+            disagrees(key) || minority.iter().any(holds)
+        };
+        holders.retain(|it| !is_outvoted(it));
+        Ok(holders)
+    }
+
+    /// Stops all members, and uses the database with the highest revision among the `candidates`.
+    async fn snapshot_stopped_survivor(
+        &mut self,
+        candidates: &BTreeSet<String>,
+    ) -> Result<Verified, HostError> {
+        // The database is copied without the WAL, so etcd needs a graceful stop to commit its last writes.
+        let mut members = self.holders();
+        members.retain(|it| self.cluster.observations[it].facts.unit != Unit::Absent);
+        self.cluster.stop(&members, Action::Stop).await?;
+        let (dir, layouts) = (self.staging_dir(), &self.cluster.layouts);
+        let copies = self.cluster.fleet.some(candidates, async |key, host| {
+            let request = SaveSnapshotRequest {
+                member: key.clone(),
+                database: format!("{}/snap/db", layouts[&key].member_path()).into(),
+                directory: dir.clone().into(),
+                name: "survivor".to_owned(),
+                keep: 1,
+                ..SaveSnapshotRequest::default()
+            };
+            host.save_snapshot(request).await
+        });
+        // Fail if any database is unreadable, because it may be the newest.
+        let newest = most_severe(copies.await)?.into_iter().max_by_key(|it| it.1.revision);
+        let (key, _) = newest.ok_or_else(|| self.failed("no reachable host has etcd data"))?;
+        for other in candidates.iter().filter(|it| **it != key) {
+            self.clear(other, &dir).await?;
+        }
+        self.verify_staged(key, Ok(format!("{dir}/survivor.db")), None).await
+    }
+}
