@@ -10,6 +10,7 @@ use harness::lab::program::run;
 use testkit::sequences::IDENTITY;
 
 use super::provisioners::{MACHINES, with_machines};
+use crate::nodes::try_kubectl;
 
 const LOSES_QUORUM: &str = "Replacing these machines would lose the etcd quorum";
 const HOSTS: &str = "{ for key, it in terraform_data.machine : key => { host = { address = it.output, instance_id = it.id } } }";
@@ -204,11 +205,7 @@ resource "ha_kubeconfig_file" "admin" {{
 fn replaces_last_node_only_with_bundle_that_opens() {
     let Some(env) = ControlPlaneEnv::new(Engine::Terraform, 3) else { return };
     let on = &env.on;
-    let kubectl = |line: &str| {
-        let file = format!("--kubeconfig={}", on.at.path("kubeconfig").display());
-        let arguments: Vec<_> = [file.as_str()].into_iter().chain(line.split(' ')).collect();
-        run(on.artifacts().join("kubectl").to_str().unwrap(), &arguments).unwrap()
-    };
+    let kubectl = |line: &str| try_kubectl(on, line).unwrap();
     let save_bundle = |name: &str| {
         let stored = on.at.stored_of("ha_control_plane", "this").unwrap();
         fs::write(on.at.path(name), stored["attributes"]["recovery_bundle"].as_str().unwrap())

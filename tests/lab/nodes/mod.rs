@@ -19,6 +19,7 @@ use std::{env, fs, thread};
 
 use harness::engine::Engine;
 use harness::lab::Lab;
+use harness::lab::cluster::Cluster;
 use harness::lab::control_plane::VERSION;
 use harness::lab::endpoint::EndpointEnv;
 use harness::lab::program::run;
@@ -46,6 +47,14 @@ pub(crate) fn hosts(engine: Engine, count: usize) -> Option<EndpointEnv> {
     on.control_plane.offer_of("node", VERSION);
     let has_helm = on.control_plane.on.at.with_provider("hashicorp/helm");
     has_helm.then_some(on)
+}
+
+/// Runs kubectl with the file `kubeconfig` of the workspace. The arguments are separated by spaces.
+pub(crate) fn try_kubectl(cluster: &Cluster, line: &str) -> Result<String, String> {
+    let files =
+        ["kubeconfig", "cache-dir"].map(|it| format!("--{it}={}", cluster.at.path(it).display()));
+    let arguments: Vec<_> = files.iter().map(String::as_str).chain(line.split(' ')).collect();
+    run(cluster.artifacts().join("kubectl").to_str().unwrap(), &arguments)
 }
 
 fn images(version: &str) -> String {
@@ -108,11 +117,7 @@ impl<'a> NodesEnv<'a> {
     }
 
     fn try_kubectl(&self, line: &str) -> Result<String, String> {
-        let cluster = &self.on.control_plane.on;
-        let files = ["kubeconfig", "cache-dir"]
-            .map(|it| format!("--{it}={}", cluster.at.path(it).display()));
-        let arguments: Vec<_> = files.iter().map(String::as_str).chain(line.split(' ')).collect();
-        run(cluster.artifacts().join("kubectl").to_str().unwrap(), &arguments)
+        try_kubectl(&self.on.control_plane.on, line)
     }
 
     #[track_caller]

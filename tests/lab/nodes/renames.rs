@@ -5,12 +5,11 @@ use std::fs;
 use harness::engine::Engine;
 use harness::lab::Lab;
 use harness::lab::control_plane::VERSION;
-use harness::lab::program::run;
 use harness::lab::stacked::Stacked;
 use harness::processes::until_within;
 use serde_json::json;
 
-use super::{IMAGE, LIMIT, pool};
+use super::{IMAGE, LIMIT, pool, try_kubectl};
 
 const POOL: &str = "module.control_plane.ha_node_pool.this";
 const ONE_SERVER: &str =
@@ -21,11 +20,7 @@ fn renames_pool_without_eviction(engine: Engine) {
     let on = Stacked::on(lab, engine);
     let (lab, at, env) = (on.lab(), on.at(), &on.env.control_plane);
     env.offer_of("node", VERSION);
-    let kubectl = |line: &str| {
-        let file = format!("--kubeconfig={}", at.path("kubeconfig").display());
-        let arguments: Vec<_> = [file.as_str()].into_iter().chain(line.split(' ')).collect();
-        run(env.on.artifacts().join("kubectl").to_str().unwrap(), &arguments).unwrap()
-    };
+    let kubectl = |line: &str| try_kubectl(&env.on, line).unwrap();
     let nodes = json!({ "w1": { "address": lab.address(2) } });
     let configure = |workers: String| {
         on.configure(&[0, 1], &[], &format!("{ONE_SERVER}\nnode_pool = {}\n{workers}", pool()));
