@@ -16,12 +16,13 @@
 )]
 
 mod comparison;
+mod guide;
 mod report;
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
-use std::{env, fs, thread};
+use std::{env, thread};
 
 use harness::engine::Engine;
 use harness::lab::Lab;
@@ -82,9 +83,12 @@ impl Bench {
         let endpoint_env = EndpointEnv::on(lab, Engine::Terraform);
         endpoint_env.spec("");
         endpoint_env.control_plane.on.at.apply_until_clean();
-        for (at, host) in GUIDED.into_iter().enumerate() {
-            guided(&endpoint_env, host, at);
-        }
+        guide::install(
+            endpoint_env.lab(),
+            GUIDED,
+            &SERVERS.map(|it| it.1),
+            &guided_ip(&endpoint_env),
+        );
         endpoint_env.until_all_are_up_for(&ALL);
         let caller = endpoint_env.caller();
         let guided = SocketAddr::new(guided_ip(&endpoint_env).parse()?, endpoint_env.to().port());
@@ -214,35 +218,6 @@ impl Bench {
 fn guided_ip(endpoint_env: &EndpointEnv) -> String {
     let ours = endpoint_env.lab().virtual_ip();
     ours.strip_suffix("200").map(|it| format!("{it}201")).expect("an address of the lab")
-}
-
-/// Installs the guide's configuration files on a host, and starts the distribution's services.
-fn guided(endpoint_env: &EndpointEnv, host: usize, at: usize) {
-    let lab = endpoint_env.lab();
-    let server = |(name, host): (&str, usize)| {
-        format!("    server {name} {}:6443 check verify none\n", lab.address(host))
-    };
-    let servers = SERVERS.map(server).concat();
-    let proxy = include_str!("ha-guide/haproxy.cfg").replace("SERVERS\n", &servers);
-    let keepalived = include_str!("ha-guide/keepalived.conf")
-        .replace("STATE", ["MASTER", "BACKUP"][at])
-        .replace("PRIORITY", ["101", "100"][at])
-        .replace("VIRTUAL_IP", &guided_ip(endpoint_env));
-    let etc = lab.hosts[host].root().join("etc");
-    fs::create_dir_all(etc.join("keepalived")).unwrap();
-    fs::write(etc.join("haproxy/haproxy.cfg"), proxy).unwrap();
-    fs::write(etc.join("keepalived/keepalived.conf"), keepalived).unwrap();
-    fs::write(
-        etc.join("keepalived/check_apiserver.sh"),
-        include_str!("ha-guide/check_apiserver.sh"),
-    )
-    .unwrap();
-    lab.ssh(
-        host,
-        "chmod 755 /etc/keepalived/check_apiserver.sh; chmod 644 /etc/keepalived/keepalived.conf; \
-         systemctl unmask haproxy keepalived; systemctl enable haproxy keepalived; \
-         systemctl restart haproxy keepalived",
-    );
 }
 
 fn row(

@@ -44,6 +44,7 @@ resource "ha_etcd_cluster" "this" {
   environment            = var.etcd_environment
   environment_wo         = var.etcd_environment_wo
   environment_wo_version = var.etcd_environment_wo_version
+  restart_triggers       = var.etcd_restart_triggers
   certificates           = var.etcd_certificates
 
   ca                   = var.etcd_ca == null ? null : merge(var.etcd_ca, { private_key_wo = var.ca_private_keys_wo.etcd })
@@ -127,6 +128,7 @@ resource "ha_control_plane" "this" {
   disable_admission_plugins = var.disable_admission_plugins
   metrics                   = var.metrics
   shutdown_delay            = var.shutdown_delay
+  restart_triggers          = var.restart_triggers
 
   audit_log          = var.audit_log
   encryption_at_rest = var.encryption_at_rest

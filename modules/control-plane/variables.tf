@@ -163,6 +163,12 @@ variable "etcd_environment_wo_version" {
   default     = null
 }
 
+variable "etcd_restart_triggers" {
+  description = "Arbitrary values. Adding, changing or removing one restarts the etcd members, one at a time."
+  type        = map(string)
+  default     = null
+}
+
 variable "etcd_certificates" {
   description = "Lifetimes, automatic renewal, key algorithm and additional subject alternative names of etcd's certificates. `ca_validity` and `key_algorithm` cannot be changed after creation."
   type = object({
@@ -469,6 +475,12 @@ variable "tls_cipher_suites" {
 variable "metrics" {
   description = "Address on which the controller managers and schedulers serve metrics: `loopback`, or `node` for each node's address. Default: `loopback`."
   type        = string
+  default     = null
+}
+
+variable "restart_triggers" {
+  description = "Arbitrary values. Adding, changing or removing one restarts the API servers, controller managers and schedulers, one host at a time."
+  type        = map(string)
   default     = null
 }
 

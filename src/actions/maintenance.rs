@@ -149,8 +149,9 @@ impl RunConfig {
             .balancer
             .iter()
             .flat_map(|it| ["keepalived", "haproxy", "nginx"].map(|unit| (unit, &it.0)));
-        let middle = ["kube-scheduler", "kube-controller-manager", "kube-apiserver"]
-            .map(|it| (it, &self.session.access.name));
+        let middle =
+            ["kube-scheduler", "kube-controller-manager", "kube-apiserver", "kube-etcd-proxy"]
+                .map(|it| (it, &self.session.access.name));
         front
             .chain(middle)
             .chain([("etcd", &self.etcd.0.name)])
@@ -223,6 +224,8 @@ impl RunConfig {
         if !self.command.is_empty() {
             write_unit(host, &self.command).await?;
         }
+        control_plane::stop_leaders(host, &self.session.access.name, &control_plane::CONTROLLERS)
+            .await?;
         for unit in &seen.units {
             host.service(Service::Stop, unit).await?;
         }

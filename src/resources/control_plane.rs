@@ -99,6 +99,9 @@ struct Last {
     /// The etcd members that the process was started with, if they differed from `etcd.endpoints`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     etcd_servers: Option<Vec<String>>,
+    /// True if the process reached etcd through the proxy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    uses_proxy: bool,
 }
 
 /// Returns errors for the changes that are refused regardless of the state of the hosts.
@@ -150,7 +153,8 @@ fn remember(
             let members = observation.etcd_servers();
             let etcd_servers =
                 members.map(|all| all.iter().map(|it| it.as_str().to_owned()).collect());
-            let last = Last { version: version.to_string(), is_current, etcd_servers };
+            let (version, uses_proxy) = (version.to_string(), observation.uses_proxy());
+            let last = Last { version, is_current, etcd_servers, uses_proxy };
             private.last.insert(key.clone(), last);
         }
         match observation.unmanaged() {

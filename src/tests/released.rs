@@ -168,14 +168,18 @@ fn drift_of_files(terraform: &Terraform) -> Vec<String> {
     drift(terraform).into_iter().filter(|it| !it.ends_with("does not answer")).collect()
 }
 
-/// Asserts that the only drift is that `units` must be rewritten. Then stops a service to prove
-/// that the refresh reads the host.
-async fn plans_only_units(kind: &str, units: &[&str]) {
+/// The drift of hosts from before the etcd proxy.
+const LACKS_NAME: &str = "a: server certificate does not cover etcd-member";
+const LACKS_PROXY: &str = "a: kube-etcd-proxy-prod.service is missing or outdated";
+
+/// Asserts that the only drift is that `units` must be rewritten, and `more`. Then stops a service to prove that the refresh reads the
+/// host.
+async fn plans_only_units(kind: &str, units: &[&str], more: Option<&str>) {
     let hosts = Captured::new();
     let (mut terraform, config) = terraform(kind);
     terraform.has_empty_plan(&hosts, Some(&config)).await;
     let rewritten = |it: &&str| format!("a: {it} was written by an earlier provider version");
-    let mut expected: Vec<_> = units.iter().map(rewritten).collect();
+    let mut expected: Vec<_> = units.iter().map(rewritten).chain(more.map(str::to_owned)).collect();
     assert_eq!(drift_of_files(&terraform), expected, "{kind}");
     hosts.host("a").crash(units[0]);
     terraform.has_empty_plan(&hosts, Some(&config)).await;
@@ -185,7 +189,7 @@ async fn plans_only_units(kind: &str, units: &[&str]) {
 
 #[tokio::test(start_paused = true)]
 async fn plans_only_unit_of_etcd() {
-    plans_only_units("ha_etcd_cluster", &["etcd-store.service"]).await;
+    plans_only_units("ha_etcd_cluster", &["etcd-store.service"], Some(LACKS_NAME)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -195,7 +199,7 @@ async fn plans_only_units_of_control_plane() {
         "kube-controller-manager-prod.service",
         "kube-scheduler-prod.service",
     ];
-    plans_only_units("ha_control_plane", &units).await;
+    plans_only_units("ha_control_plane", &units, Some(LACKS_PROXY)).await;
 }
 
 /// While the HAProxy version is unknown, the rendered configuration equals the captured one. The only drift is the missing process.

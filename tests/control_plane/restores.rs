@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use harness::binaries::COMPONENTS;
 use harness::engine::Engine;
 use harness::local_control_plane::{ControlPlaneEnv, NODES};
 use planner::control_plane::EncryptionKey;
@@ -67,7 +68,8 @@ fn restores_namespace_for_controllers() {
         }
         let journal = journal(&on, node);
         assert!(journal.contains("STOP \"kube-apiserver-prod.service\""), "{journal}");
-        assert!(!journal.contains("RESTART \"kube-"), "a component was started twice: {journal}");
+        let is_restarted = |it: &&str| journal.contains(&format!("RESTART \"{it}"));
+        assert!(!COMPONENTS.iter().any(is_restarted), "a component was started twice: {journal}");
     }
     // Resource versions continue above those from before the restore, so watching clients do not miss changes.
     on.kubectl("a", &["label", "namespace", "shop", "is=back"]);

@@ -16,6 +16,7 @@ mod interrupted;
 mod lifecycle;
 mod mirror;
 mod one_member;
+mod proxy;
 mod reads;
 mod regressions;
 mod release;

@@ -15,6 +15,7 @@
 mod agents;
 mod running_apply;
 
+mod availability;
 mod cis;
 mod concurrent_applies;
 mod control_plane;

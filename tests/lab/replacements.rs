@@ -1,13 +1,13 @@
 //! Replacements of stacked hosts in a row, while clients call the API and write to etcd.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 use harness::engine::Engine;
+use harness::lab::Lab;
 use harness::lab::redundancy::Redundancy;
 use harness::lab::stacked::{BACKUP, RESTORE, Stacked};
-use harness::lab::{Lab, cgroup};
 use harness::load::Load;
 
 use crate::etcd::client::Client;
@@ -24,35 +24,24 @@ const LAST: [usize; 3] = [4, 5, 6];
 struct ApiServers {
     /// The process IDs on each host.
     processes: BTreeMap<usize, BTreeSet<i32>>,
-    /// The hosts whose API server ran at some time without a running member in its `--etcd-servers`.
-    stranded: BTreeSet<usize>,
+    /// The hosts whose API server ran at some time without the etcd proxy.
+    direct: BTreeSet<usize>,
 }
 
 impl ApiServers {
     fn observe(&mut self, lab: &Lab) {
-        let members = ALL.into_iter().filter(|it| find_process(lab, *it, "etcd").is_some());
-        let members: Vec<_> = members.map(|it| format!("//{}:", lab.address(it))).collect();
         for host in ALL {
-            let Some((id, arguments)) = find_process(lab, host, "kube-apiserver") else { continue };
+            let Some((id, arguments)) = lab.process(host, "kube-apiserver") else { continue };
             let list = arguments.split('\0').find(|it| it.starts_with("--etcd-servers="));
             // Without the list, the process only prints its version or its flags.
             let Some(list) = list else { continue };
-            self.processes.entry(host).or_default().insert(id);
-            if !members.iter().any(|it| list.contains(it.as_str())) {
-                self.stranded.insert(host);
+            self.processes.entry(host).or_default().insert(id.as_raw_nonzero().get());
+            // A dry run has an address at which no server listens.
+            if list.contains(":2379") {
+                self.direct.insert(host);
             }
         }
     }
-}
-
-/// Returns the ID and the command line of the process that runs `program` on a host. The arguments are separated by NUL.
-fn find_process(lab: &Lab, host: usize, program: &str) -> Option<(i32, String)> {
-    let suffix = format!("/{program}");
-    cgroup::processes(&lab.hosts[host].machine).into_iter().find_map(|process| {
-        let line = fs::read_to_string(format!("/proc/{process}/cmdline")).ok()?;
-        let is_program = line.split('\0').next()?.ends_with(&suffix);
-        is_program.then_some((process.as_raw_nonzero().get(), line))
-    })
 }
 
 /// Applies, asserts that the next plan is empty, and returns the API servers that ran meanwhile.
@@ -78,7 +67,7 @@ fn replace(on: &Stacked, (load, redundancy): (&Load, &Redundancy), old: usize, l
     let what = format!("h{} replaces h{old}", hosts[2]);
     let lap = during(load, &what, || {
         let seen = apply(on);
-        assert!(seen.stranded.is_empty(), "{what}: {seen:?}");
+        assert!(seen.direct.is_empty(), "{what}: {seen:?}");
         for host in hosts {
             assert_eq!(seen.processes[&host].len(), 1, "{what}: h{host} was restarted: {seen:?}");
         }
@@ -133,7 +122,7 @@ fn replaces_dead_hosts_with_two_api_servers_serving() {
         replace(&on, (&load, &redundancy), dead, &DEAD[..=dead]);
     }
 
-    // The API server on h3 was started with the members h1, h2 and h3. The healthy member that leaves now is the last of them.
+    // The proxy on h4 was started with the members h2, h3 and h4. This time a healthy member leaves.
     replace(&on, (&load, &redundancy), 3, &DEAD);
 
     // Stop writing before the snapshot, so that it has every acknowledged write.

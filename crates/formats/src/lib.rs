@@ -8,6 +8,7 @@ pub mod backup;
 pub mod consumers;
 pub mod defragmentation;
 pub mod disk;
+pub mod etcd_proxy;
 pub mod nginx;
 pub mod node;
 pub mod recovery;

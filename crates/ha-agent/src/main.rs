@@ -21,6 +21,7 @@ mod nginx;
 mod options;
 mod packages;
 mod pki;
+mod proxy;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod released;

@@ -23,6 +23,7 @@ usage: ha-agent serve --nonce TEXT [--root DIRECTORY] [--binaries DIRECTORY] [--
        ha-agent backup --settings PATH [--root DIRECTORY]
        ha-agent renew-certificates SETTINGS [ROOT]
        ha-agent defragment SETTINGS [ROOT]
+       ha-agent etcd-proxy SETTINGS-FILE STATE-DIRECTORY
        ha-agent --version
 
 The provider starts this program. It is not meant to be run by hand.
@@ -46,6 +47,7 @@ pub(super) enum Subcommand {
     Renew(Box<formats::renewal::Settings>, Option<PathBuf>),
     /// Defragment the etcd member on a schedule, optionally below the root directory of a local host.
     Defragment(Box<formats::defragmentation::Settings>, Option<PathBuf>),
+    EtcdProxy(EtcdProxy),
     Version,
 }
 
@@ -102,6 +104,15 @@ pub(super) struct BackupDaemon {
     pub(super) settings: PathBuf,
 }
 
+/// Arguments of `etcd-proxy`, which connects an API server to etcd. Paths already include the root directory of a local host.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct EtcdProxy {
+    /// The settings file.
+    pub(super) settings: PathBuf,
+    /// The directory in which the proxy stores the members that etcd has reported.
+    pub(super) state: PathBuf,
+}
+
 /// Arguments of `serve`, which answers the provider's calls.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Options {
@@ -141,6 +152,11 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Sub
         "defragment" => {
             let settings = serde_json::from_str(arguments.next()?.to_str()?).ok()?;
             return with_root(arguments, |root| Subcommand::Defragment(Box::new(settings), root));
+        }
+        "etcd-proxy" => {
+            let (settings, state) = (arguments.next()?.into(), arguments.next()?.into());
+            let proxy = Subcommand::EtcdProxy(EtcdProxy { settings, state });
+            return arguments.next().is_none().then_some(proxy);
         }
         "launch" => {
             let mut number = || arguments.next()?.into_string().ok();

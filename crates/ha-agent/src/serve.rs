@@ -53,6 +53,7 @@ pub(super) fn run() -> ExitCode {
         Some(Subcommand::Defragment(settings, root)) => {
             crate::defragmentation::run(&settings, root.as_deref())
         }
+        Some(Subcommand::EtcdProxy(args)) => crate::proxy::run_for_etcd(&args),
         Some(Subcommand::Version) => {
             writeln!(io::stdout(), "ha-agent {} format {FORMAT}", env!("CARGO_PKG_VERSION"))
         }

@@ -16,7 +16,7 @@ use host::messages::FactsRequest;
 use host::{File, Host, HostError, HostName, Locked};
 use planner::pki::rotation::{Ca, CaSpec, MAIN, Phase, RotationError, Signer, restart_mark};
 use planner::pki::transition::{CaStatus, CaStatuses};
-use planner::pki::{Certificate, CertificateSpec, Digest, Found, Profile};
+use planner::pki::{Certificate, CertificateSpec, Digest, Found, Profile, chain};
 use sha256::Sha256;
 use time::OffsetDateTime;
 
@@ -54,6 +54,12 @@ impl Rotation {
     /// Returns the CA bundle for clients, or `None` if the main CA is not in the rotation file.
     pub fn published(&self) -> Option<String> {
         self.ring.cas.get(MAIN).map(Ca::published)
+    }
+
+    /// Returns true if the CA that signs the hosts' own certificates permits this DNS name.
+    pub(super) fn may_sign(&self, name: &str) -> bool {
+        let signer = self.ring.cas.get(MAIN).map(|it| it.signer_from(Phase::Switch));
+        signer.is_none_or(|it| chain::permits(&chain::path(it), name))
     }
 
     /// Returns true if the host has a rotation file.

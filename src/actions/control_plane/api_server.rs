@@ -9,15 +9,16 @@ use futures_util::future::join_all;
 use host::messages::service_request::Action;
 use host::messages::{FactsRequest, Unit};
 use host::{Host, HostError, Locked};
-use planner::control_plane::{CaKind, Component, etcd_servers};
+use planner::control_plane::{CaKind, Component, EtcdEndpoint, Route, etcd_servers};
 use planner::name::ClusterName;
 
 use super::access::PROVIDER;
+use super::handover::move_leaders;
 use super::health::{Server, becomes_ready, is_ready};
 use super::host_state::HostState;
 use super::layout::{UNITS, api_server_unit, ca, dir};
 use super::restart::MARGIN;
-use super::{KIND, all_ok};
+use super::{KIND, all_ok, proxy};
 use crate::actions::ca_rotation::read_text;
 use crate::actions::host_state::Journal as _;
 use crate::actions::record_name;
@@ -34,10 +35,12 @@ pub(in crate::actions) struct ApiServer {
     pub(in crate::actions) serves: bool,
     /// True if an apply has completed with this node, so that the load balancers know it.
     pub(in crate::actions) is_known: bool,
-    /// The etcd members that the process was started with. Empty if no process runs.
-    pub(in crate::actions) running: Vec<SocketAddr>,
-    /// The etcd members in the unit, which a restart would use.
+    /// The etcd members that the process was started with. `None` if it uses the proxy or does not run.
+    pub(in crate::actions) running: Option<Vec<SocketAddr>>,
+    /// The etcd members that a restart would use: those in the unit, or those that pass the checks of the proxy in the unit.
     pub(in crate::actions) in_unit: Vec<SocketAddr>,
+    /// The members that pass the checks of the proxy. `None` if the proxy does not answer, or if neither process nor unit uses it.
+    pub(in crate::actions) proxy: Option<Vec<SocketAddr>>,
 }
 
 /// Observes the API server of the control plane `name`. Returns `None` if the host has none that uses the etcd cluster with the id
@@ -57,8 +60,12 @@ pub(in crate::actions) async fn observe_api_server(
         Some(server) => is_ready(host, server, &credentials(host, &found.name).await?).await,
         None => false,
     };
-    let (running, in_unit) = (members(found.running()), members(found.in_unit()));
-    Ok(Some(ApiServer { serves, is_known: record.complete, running, in_unit }))
+    let is_proxied = [found.running(), found.in_unit()].map(Route::of).contains(&Route::Proxy);
+    let proxy = if is_proxied { proxy::status(host, &found.name).await? } else { None };
+    let proxy = proxy.map(|it| it.passing());
+    let in_unit = members(found.in_unit()).or_else(|| proxy.clone()).unwrap_or_default();
+    let running = members(found.running());
+    Ok(Some(ApiServer { serves, is_known: record.complete, running, in_unit, proxy }))
 }
 
 /// Restarts the API server of the control plane `name` gracefully with the unit on disk, and waits until it is ready.
@@ -90,6 +97,7 @@ pub(in crate::actions) async fn restart_api_server(
     if found.unit.stale {
         host.service(Action::ReadUnits, "").await?;
     }
+    move_leaders(host, &found.name).await?;
     let stop = found.definition.as_ref().map_or(0, |it| it.stop_timeout.as_secs());
     let limit = (stop + MARGIN).try_into().unwrap_or(u32::MAX);
     host.service_within(Action::Restart, &unit, limit).await?;
@@ -167,9 +175,8 @@ impl Deployed {
     }
 }
 
-fn members(arguments: &[String]) -> Vec<SocketAddr> {
-    let list = etcd_servers(arguments).unwrap_or_default();
-    list.iter().filter_map(|it| it.as_str().strip_prefix("https://")?.parse().ok()).collect()
+fn members(arguments: &[String]) -> Option<Vec<SocketAddr>> {
+    Some(etcd_servers(arguments)?.iter().filter_map(EtcdEndpoint::socket).collect())
 }
 
 fn claim(name: &str) -> Claim {
@@ -191,7 +198,7 @@ async fn edit_journal(
 }
 
 /// Issues client credentials with the node's own copy of the CA.
-async fn credentials(host: &Host, name: &ClusterName) -> Result<Credentials, HostError> {
+pub(super) async fn credentials(host: &Host, name: &ClusterName) -> Result<Credentials, HostError> {
     let failed = |reason: String| HostError::Failed {
         host: host.name().clone(),
         call: "issue a client certificate for the provider".to_owned(),

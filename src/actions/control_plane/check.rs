@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use clients::kubernetes::{Api, Credentials};
 use host::messages::FactsRequest;
 use host::{Host, HostError};
-use planner::control_plane::{CaKind, Component};
+use planner::control_plane::{CaKind, Component, Route};
 use planner::health::{Expiring, Expiry, Fault, Health, Problem};
 use planner::host::{Metrics, Placement};
 use planner::name::ClusterName;
@@ -15,7 +15,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::KIND;
 use super::access::{Access, credentials};
-use super::layout::{ETCD_CREDENTIALS, ca, controller_port, dir};
+use super::layout::{ETCD_CREDENTIALS, UNITS, ca, controller_port, dir};
+use super::proxy::{self, proxy_unit};
+use crate::actions::ca_rotation::read_text;
 use crate::actions::health::{
     Checked, Links, Services, check_hosts, expiries, without_credentials,
 };
@@ -52,18 +54,19 @@ struct ServingCertificate {
 /// The results of one host.
 struct Node {
     problems: Vec<Problem>,
+    advice: Option<Problem>,
     expiries: Vec<Expiry>,
     etcd: Links,
     /// True if the API server is ready.
     serves: bool,
 }
 
-/// Returns the units of the API server, the controller manager and the scheduler, and the unit that renews certificates.
-pub(in crate::actions) fn units(name: &ClusterName) -> [String; 4] {
+/// Returns the units of the API server, the controller manager, the scheduler, the renewal of certificates and the etcd proxy.
+pub(in crate::actions) fn units(name: &ClusterName) -> [String; 5] {
     let [server, manager, scheduler] =
         [Component::ApiServer, Component::ControllerManager, Component::Scheduler]
             .map(|it| format!("{}-{name}.service", it.program()));
-    [server, manager, scheduler, renewal::unit(&format!("kubernetes-{name}"))]
+    [server, manager, scheduler, renewal::unit(&format!("kubernetes-{name}")), proxy_unit(name)]
 }
 
 /// Checks the components of each node, their connections to etcd and to their API server, and the certificates that no service
@@ -81,10 +84,11 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
         })
         .await;
     let nodes = || nodes.iter().filter_map(|(key, it)| Some((key, it.as_ref()?)));
-    let [server, manager, scheduler, _] = units(&access.name);
+    let [server, manager, scheduler, ..] = units(&access.name);
     health.expiries = expiries(Expiring::Ca, &access.ca);
     health.expiries.extend(nodes().next().into_iter().flat_map(|(_, it)| it.expiries.clone()));
     health.problems.extend(nodes().flat_map(|(_, it)| it.problems.clone()));
+    health.advice.extend(nodes().filter_map(|(_, it)| it.advice.clone()));
     let serving = [&manager, &scheduler].map(|it| health.serving(&[&server, it]));
     let mut reliable = serving.into_iter().min().unwrap_or_default();
 
@@ -120,20 +124,29 @@ impl NodeCheck<'_> {
         let units = units(self.name);
         let request = FactsRequest { units: units.to_vec(), ..FactsRequest::default() };
         let services = Services::read(self.key, self.host, request).await?;
+        let process = services.facts.units.iter().find(|it| it.name == units[0]);
+        let route = Route::of(process.map(|it| it.arguments.as_slice()).unwrap_or_default());
         let members = self.applied.etcd.members();
         let files = ETCD_CREDENTIALS.map(|it| format!("{}/pki/{it}", dir(self.name)));
         let controller = |it| async move { self.probe_controller(it).await };
-        let (server, manager, scheduler, renewal, etcd, expiries) = tokio::join!(
+        let (server, manager, scheduler, renewal, proxy, etcd, expiries) = tokio::join!(
             services.check(&units[0], async || self.probe_server(address, credentials).await),
             services.check(&units[1], || controller(Component::ControllerManager)),
             services.check(&units[2], || controller(Component::Scheduler)),
             services.check_if_installed(&units[3]),
+            self.check_proxy(&services, &units[4], route),
             Links::dial_with_silent(self.host, &members, files, &self.silent),
             self.expiries()
         );
 
         let (Checked { answer, mut problems }, renewal) = (server?, renewal?);
         let problem = |unit: &str, fault| Problem::new(self.key, unit, fault);
+        let proxy = proxy?;
+        if proxy.iter().any(|it| it.fault.is_outage())
+            && self.route_in_unit(&units[0]).await? == Route::Proxy
+        {
+            problems.retain(|it| !may_be_consequence(it));
+        }
         // Without etcd, an API server is not ready, and one that starts exits after 20 s. A restart would not help.
         if let Some(isolation) = etcd.isolation() {
             for it in problems.iter_mut().filter(|it| may_be_consequence(it)) {
@@ -145,8 +158,33 @@ impl NodeCheck<'_> {
         problems.extend(age.map(|it| problem(&units[0], it)));
         let controllers = manager?.problems.into_iter().chain(scheduler?.problems);
         problems.extend(controllers.filter(|it| answer.is_some() || !may_be_consequence(it)));
-        problems.extend(renewal.problems);
-        Ok(Node { problems, expiries: expiries?, etcd, serves: answer.is_some() })
+        problems.extend(renewal.problems.into_iter().chain(proxy));
+        let mut advice = None;
+        if answer.is_some() && route == Route::Direct {
+            let is_in_unit = self.route_in_unit(&units[0]).await? == Route::Proxy;
+            advice = Some(problem(&units[0], Fault::LacksProxy { is_in_unit }));
+        }
+        Ok(Node { problems, advice, expiries: expiries?, etcd, serves: answer.is_some() })
+    }
+
+    /// Checks the etcd proxy, if the host has one or the API server needs it.
+    async fn check_proxy(
+        &self,
+        services: &Services<'_>,
+        unit: &str,
+        route: Route,
+    ) -> Result<Vec<Problem>, HostError> {
+        if route == Route::Direct && !services.is_installed(unit) {
+            return Ok(Vec::new());
+        }
+        let probe = async || {
+            proxy::status(self.host, self.name).await.ok().flatten().ok_or(Fault::NoAnswer)
+        };
+        Ok(services.check(unit, probe).await?.problems)
+    }
+
+    async fn route_in_unit(&self, unit: &str) -> Result<Route, HostError> {
+        Ok(Route::in_unit(&read_text(self.host, UNITS, unit).await?))
     }
 
     async fn probe_server(

@@ -160,13 +160,18 @@ impl ControlPlane<'_> {
     }
 }
 
+/// Returns the hostname in the identity of a lease holder.
+pub(super) fn holder_host(holder: &str) -> &str {
+    holder.rsplit_once('_').map_or(holder, |(host, _)| host)
+}
+
 /// Returns the node whose hostname matches a lease holder. Local hosts share one hostname, so they yield `Leader::Other`.
 fn leader(
     holder: &str,
     layouts: &BTreeMap<String, HostLayout>,
     observations: &BTreeMap<String, HostObservation>,
 ) -> Leader {
-    let host = holder.rsplit_once('_').map_or(holder, |(host, _)| host);
+    let host = holder_host(holder);
     let called = |former: bool| {
         let hosts = observations.iter().filter(move |(key, _)| is_former(key) == former);
         hosts.filter(|(_, it)| it.hostname == host).collect::<Vec<_>>()

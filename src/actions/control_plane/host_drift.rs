@@ -40,6 +40,8 @@ impl HostObservation {
                 && self.facts.lacks_members(&run_config.desired, name)
             {
                 found.push(format!("{name}: {unit} runs with too few of etcd's current members"));
+            } else if component == Component::ApiServer && self.proxy.is_unit_due {
+                found.push(format!("{name}: {unit} is not set up to use the etcd proxy"));
             } else if self.legacy.contains(&component) {
                 found.push(format!("{name}: {unit} was written by an earlier provider version"));
             }
@@ -69,6 +71,7 @@ impl HostObservation {
             found.push(format!("{name}: {OUTDATED}"));
         }
         found.extend((!self.ca_rotation.is_finished).then(|| format!("{name}: {UNFINISHED}")));
+        found.extend(self.proxy.drift(layout).map(|it| format!("{name}: {it}")));
         found.extend(self.renewal.drift().map(|it| format!("{name}: {it}")));
         if !matches!(self.facts.owner, Owner::Ours { is_current: true }) {
             found.push(format!("{name}: the provider's record on the host is outdated"));

@@ -7,7 +7,7 @@ use formats::service;
 use host::messages::{self, FactsReply, file};
 use host::{File, HostError};
 use planner::control_plane::{
-    CaKind, Component, EncryptionFile, Keyring, Part, Settings, Version, has_version,
+    CaKind, Component, EncryptionFile, Keyring, Part, Route, Settings, Version, has_version,
     is_secret_file, settings,
 };
 use planner::health::{Activity, Service};
@@ -151,11 +151,17 @@ impl HostReply<'_> {
         self.layout.wanted(&self.run_config.desired, component, version, keyring)
     }
 
-    /// Derives the state of a component from its unit, its files and its process.
+    /// Returns the route to etcd that the API server takes at its next start.
+    pub(super) fn route_in_unit(&self) -> Route {
+        Route::in_unit(self.text(&self.layout.unit_path(Component::ApiServer)))
+    }
+
+    /// Derives the state of a component from its unit, its files and its process. `route` is the desired route of the node.
     pub(super) fn part(
         &self,
         component: Component,
         keyring: &Keyring,
+        route: Route,
     ) -> Result<PartOnDisk, HostError> {
         let (layout, run_config) = (self.layout, self.run_config);
         let wanted = self.wanted(component, run_config.desired.version, keyring)?;
@@ -177,7 +183,13 @@ impl HostReply<'_> {
         let text = self.text(&layout.unit_path(component));
         let environment_path = service::environment_path(&layout.unit(component));
         let environment = self.text(&environment_path);
-        let (desired, placement, at) = (&run_config.desired, layout.placement, layout.reported());
+        // A unit that lacks only the proxy is treated like one of an earlier provider version.
+        let lacks_proxy = component == Component::ApiServer
+            && route == Route::Proxy
+            && self.route_in_unit() == Route::Direct;
+        let desired =
+            &*run_config.desired.with_route(if lacks_proxy { Route::Direct } else { route });
+        let (placement, at) = (layout.placement, layout.reported());
         let files = (&contents, keyring);
         let definition = service::parse(&at.service(component), text, environment).ok();
         // The environment file holds the only copy of the secret variables.
@@ -189,7 +201,7 @@ impl HostReply<'_> {
         let running = if unit.is_down() {
             None
         } else {
-            self.running(component, keyring, definition.as_ref())?
+            self.running(component, keyring, route, definition.as_ref())?
         };
         let started = on_disk.zip(definition.as_ref()).map(|(found_settings, definition)| {
             let released = service::render_released(definition);
@@ -214,7 +226,8 @@ impl HostReply<'_> {
             it.with_actual(actual(&self.facts.projects, &installed, component.program()))
         });
         let has_legacy_files = on_disk.is_some_and(|it| it.is_spec(desired.version))
-            && (definition.is_some_and(|it| service::render(&it) != text)
+            && (lacks_proxy
+                || definition.is_some_and(|it| service::render(&it) != text)
                 || wanted.files.iter().any(|it| self.lacks_component_rule(it)));
         // Mark the files as outdated, so that they are rewritten. That causes no restart.
         let on_disk =

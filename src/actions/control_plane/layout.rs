@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 
 use formats::service::{Definition, environment_path, render, render_environment, render_released};
 use planner::control_plane::{
-    CaKind, Component, ConfigFile, Desired, Keyring, Layout, SIGNER_FILES, Version, files,
-    is_secret_file, read_at_start, service,
+    CaKind, Component, ConfigFile, Desired, Keyring, Layout, PROXY_SETTINGS, SIGNER_FILES, Version,
+    files, is_secret_file, read_at_start, service,
 };
 use planner::host::Placement;
 use planner::name::{ClusterName, DirPath, Name, TextError};
@@ -38,6 +38,7 @@ pub(super) fn is_own(name: &str) -> bool {
         "admission.yaml",
         "audit-policy.yaml",
         "encryption.yaml",
+        PROXY_SETTINGS,
     ];
     directories.contains(&name)
         || credentials.contains(&name)
@@ -165,6 +166,11 @@ impl HostLayout {
     /// Returns the paths as binaries receive them, with `root`.
     pub(super) fn reported(&self) -> &Layout {
         &self.reported
+    }
+
+    /// Returns the paths as the agent receives them, without `root`.
+    pub(super) fn own(&self) -> &Layout {
+        &self.own
     }
 
     /// Returns the unit name of a component, such as `kube-apiserver-prod.service`.

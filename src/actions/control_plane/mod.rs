@@ -18,6 +18,7 @@ mod etcd_requests;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a component knows since when it runs")]
 pub(crate) mod fake;
+mod handover;
 mod health;
 mod host_drift;
 mod host_facts;
@@ -29,6 +30,7 @@ mod migration;
 mod observation;
 mod perform;
 mod preflight;
+mod proxy;
 mod recovery;
 mod removal;
 mod restart;
@@ -60,6 +62,7 @@ pub use self::ca_holders::ca_statuses;
 pub(super) use self::check::{check, units};
 pub use self::discovery::{Discovered, discover};
 pub(super) use self::etcd_ca::depends_on_other_ca;
+pub(super) use self::handover::{CONTROLLERS, stop_leaders};
 use self::health::Round;
 pub use self::health::{binding_drift, is_binding_drift};
 pub use self::issuers::{IssuerMismatch, issuer_mismatches};

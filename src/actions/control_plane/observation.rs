@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::SystemTime;
 
+use formats::etcd_proxy::Status;
 use formats::service::environment_path;
 use futures_util::future::try_join_all;
 use host::messages::{self, FactsRequest, file};
@@ -22,6 +23,7 @@ use super::host_facts::{HostReply, PartOnDisk};
 use super::host_state::{HostState, Started};
 use super::keys::{Copies, keys_id};
 use super::layout::HostLayout;
+use super::proxy::{self, Proxy};
 use super::run_config::RunConfig;
 use super::sealed_bundle::Sealed;
 use crate::actions::ca_rotation::{MARK, Rotation};
@@ -59,6 +61,7 @@ pub struct HostObservation {
     pub(super) looping: BTreeSet<Component>,
     pub(super) host_state: HostState,
     pub(super) renewal: Change,
+    pub(super) proxy: Proxy,
     /// The progress of the CA rotation.
     pub ca_rotation: Rotation,
     pub(super) architecture: Option<Architecture>,
@@ -127,6 +130,11 @@ impl HostObservation {
         self.facts.etcd_servers.as_deref()
     }
 
+    /// Returns true if the running API server reaches etcd through the proxy.
+    pub fn uses_proxy(&self) -> bool {
+        self.proxy.is_in_use
+    }
+
     /// Returns the components that run another version than `version` or outdated settings, each with the version that it runs.
     pub fn outdated(&self, version: Version) -> Vec<(Component, Version)> {
         let outdated = self.facts.which(|it| it.runs_other(version)).into_iter();
@@ -193,10 +201,11 @@ pub(super) async fn observe(
         .collect();
     let claim = &run_config.own.claim;
     let names = [record_name(claim), HostState::name(claim), Sealed::name(claim)];
-    let (facts, ca_rotation, renewal, records, contents) = tokio::try_join!(
+    let (facts, ca_rotation, renewal, proxy, records, contents) = tokio::try_join!(
         host.facts(request(layout, run_config)?),
         async { run_config.cas().observe(host).await },
         async { run_config.renewal(layout).observe(host, &run_config.hosts).await },
+        proxy::status(host, &desired.name),
         async { host.records(&names.each_ref().map(String::as_str)).await },
         try_join_all(paths.iter().map(|it| content(host, it))),
     )?;
@@ -217,7 +226,7 @@ pub(super) async fn observe(
         &HostReply { layout, run_config, facts: &facts, contents, host_state, ca_rotation },
         &records,
         host.key(),
-        renewal,
+        (renewal, proxy.as_ref()),
     )
 }
 
@@ -231,6 +240,7 @@ pub(super) async fn content(host: &Host, path: &str) -> Result<Option<Vec<u8>>, 
 fn request(layout: &HostLayout, run_config: &RunConfig) -> Result<FactsRequest, HostError> {
     let mut files = Copies::FILES.map(|it| layout.pki(it)).to_vec();
     files.push(layout.pki(MARK));
+    files.extend(layout.proxy_files());
     for component in Component::ALL {
         // Use a dummy key, so that the files which need a key are listed too.
         let key = EncryptionKey::new(&format!("{}=", "A".repeat(43)));
@@ -259,7 +269,7 @@ fn assemble(
     raw: &HostReply<'_>,
     records: &[messages::Record],
     host_key: Option<&str>,
-    renewal: Change,
+    (renewal, proxy): (Change, Option<&Status>),
 ) -> Result<HostObservation, HostError> {
     let (layout, run_config) = (raw.layout, raw.run_config);
     let all = [CaKind::Cluster, CaKind::FrontProxy, CaKind::Etcd];
@@ -270,7 +280,7 @@ fn assemble(
         Some((kind, rotated.map_or_else(|| content.to_vec(), |it| it.trusted().into_bytes())))
     });
     let cas: BTreeMap<_, _> = cas.collect();
-    let keyring = raw.keyring()?;
+    let (keyring, proxy) = (raw.keyring()?, raw.proxy(proxy)?);
     let copies = Copies::of(raw, &pki, &cas);
     let keys = keys_id(raw, &pki, keyring.first.as_ref());
     let recorded = Recorded::of(records, &run_config.own.claim);
@@ -279,7 +289,7 @@ fn assemble(
     let mut addresses = BTreeMap::new();
     for component in Component::ALL.iter().copied() {
         let PartOnDisk { part, started, address, has_legacy_files } =
-            raw.part(component, &keyring)?;
+            raw.part(component, &keyring, proxy.route)?;
         if has_legacy_files {
             legacy.insert(component);
         } else if !part.is_on_disk(run_config.desired.version) {
@@ -307,6 +317,7 @@ fn assemble(
             && encryption.as_ref().is_ok_and(EncryptionFile::stores_plaintext),
         had_other_etcd: super::etcd_requests::had_other_etcd(&recorded, run_config),
         etcd_servers: raw.other_etcd_servers(),
+        proxy: proxy.state,
         socket: super::running::socket(raw.server_arguments()),
         machine: MachineId(raw.facts.machine_id.clone()),
         owner: run_config.own.owner(&recorded),
@@ -331,6 +342,7 @@ fn assemble(
         host_state: raw.host_state.clone(),
         ca_rotation: raw.ca_rotation.clone(),
         renewal,
+        proxy,
         architecture: Architecture::of_kernel(&raw.facts.architecture),
         hostname: raw.facts.hostname.clone(),
         on_disk,

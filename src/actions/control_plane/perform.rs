@@ -36,6 +36,7 @@ impl ControlPlane<'_> {
             Step::RotateKeys { phase, hosts } => self.rotate_keys(*phase, hosts).await,
             Step::ForgetBundle { hosts } => self.forget_bundle(hosts).await,
             Step::IssueCertificates { hosts } => self.issue_certificates(hosts).await,
+            Step::UpdateProxy { hosts } => self.update_proxies(&Self::keys(hosts)).await,
             Step::InstallRelease { hosts, version } => {
                 self.install_release(&Self::keys(hosts), *version).await
             }
@@ -61,9 +62,7 @@ impl ControlPlane<'_> {
                 self.remove_rollback_copy(&keys).await
             }
             Step::Rollback { host, .. } => self.roll_back(host).await,
-            Step::Decommission { host, .. } => {
-                self.clean(&BTreeSet::from([former_key(host)]), Keys::Wiped).await
-            }
+            Step::Decommission { host, .. } => self.decommission(&former_key(host)).await,
             Step::Rewrite { hosts } => {
                 let (keys, version) = (Self::keys(hosts), self.run_config.desired.version);
                 // An API server that rejects new issuers keeps the old ones, but would fail at its next start. Validate them first.

@@ -9,6 +9,7 @@ use host::messages::{FactsRequest, file};
 use host::{HostError, Locked};
 use planner::control_plane::Component;
 
+use super::handover::{CONTROLLERS, stop_leaders};
 use super::host_state::HostState;
 use super::layout::{UNITS, is_own};
 use super::sealed_bundle::Sealed;
@@ -32,6 +33,13 @@ pub(super) enum Keys {
 }
 
 impl ControlPlane<'_> {
+    /// Removes one node while the others go on.
+    pub(super) async fn decommission(&mut self, key: &str) -> Result<(), HostError> {
+        let name = &self.run_config.desired.name;
+        self.fleet.one(key, async |_, host| stop_leaders(&host, name, &CONTROLLERS).await).await?;
+        self.clean(&BTreeSet::from([key.to_owned()]), Keys::Wiped).await
+    }
+
     /// Removes the node from the hosts in `keys`. The ownership record is removed last, so that an interrupted removal can be resumed.
     pub(super) async fn clean(
         &mut self,
@@ -54,6 +62,7 @@ impl ControlPlane<'_> {
             let layout = &layouts[&key];
             let renewal = self.run_config.renewal(layout).unit();
             remove_services(&host, layout, renewal).await?;
+            host.remove(&layout.own().proxy_state(), true).await?;
             match becomes {
                 Keys::Aside | Keys::AsideForRecovery => {
                     host.move_aside(&layout.dir(), &label).await?;
@@ -74,24 +83,28 @@ impl ControlPlane<'_> {
     }
 }
 
-/// Stops and removes the three components and the service `renewal`. Unlike four calls of `remove_service`, it stops services
+/// Stops and removes the three components, the etcd proxy and the service `renewal`. Unlike `remove_service`, it stops services
 /// concurrently, and reloads the units once.
 async fn remove_services(
     host: &Locked,
     layout: &HostLayout,
     renewal: String,
 ) -> Result<(), HostError> {
-    let units: Vec<_> = Component::ALL.iter().map(|it| layout.unit(*it)).chain([renewal]).collect();
+    // Each batch needs the next one: the scheduler releases its lease, and the API server finishes its requests.
+    let batches = [
+        CONTROLLERS.iter().map(|it| layout.unit(*it)).chain([renewal]).collect(),
+        vec![layout.unit(Component::ApiServer)],
+        vec![layout.proxy_unit()],
+    ];
+    let units = batches.concat();
     let path = |unit: &str| format!("{UNITS}/{unit}");
     let files = units.iter().map(|it| path(it).into()).collect();
     let facts = host.facts(FactsRequest { files, ..FactsRequest::default() }).await?;
     let found = units.iter().zip(&facts.files).filter(|it| it.1.kind() != file::Kind::Absent);
     let present: Vec<String> = found.map(|it| it.0.clone()).collect();
-    let server = layout.unit(Component::ApiServer);
-    let (last, first): (Vec<_>, Vec<_>) = present.iter().cloned().partition(|it| *it == server);
-    // Stop the API server last, because the other components need it to release their leases.
-    for batch in [first, last] {
-        all_ok(join_all(batch.iter().map(|it| stop(host, it))).await)?;
+    for batch in &batches {
+        let batch = batch.iter().filter(|it| present.contains(it));
+        all_ok(join_all(batch.map(|it| stop(host, it))).await)?;
     }
     for unit in &present {
         host.service(Action::Disable, unit).await?;

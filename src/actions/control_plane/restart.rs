@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use host::messages::service_request::Action;
 use host::{File, HostError, Locked};
-use planner::control_plane::{Component, FailureCause, Version, is_secret_file};
+use planner::control_plane::{Component, FailureCause, Route, Version, is_secret_file};
 use planner::log::decisive_line;
 use planner::name::Name;
 
 use super::dry_run::dry_run;
+use super::handover::{move_leaders, stop_leaders};
 use super::health::{Server, hangs};
 use super::host_state::{HostState, Previous, Started};
 use super::layout::{HostLayout, Wanted};
@@ -26,7 +27,13 @@ impl ControlPlane<'_> {
     /// Returns the desired unit and files of a component on the host `key`.
     fn wanted(&self, key: &str, which: Component, version: Version) -> Result<Wanted, HostError> {
         let keyring = self.observations.get(key).map(|it| it.keyring.clone()).unwrap_or_default();
-        self.layouts[key].wanted(&self.run_config.desired, which, version, &keyring)
+        let route = self.observations.get(key).map_or(Route::Direct, |it| it.proxy.route);
+        self.layouts[key].wanted(
+            &self.run_config.desired.with_route(route),
+            which,
+            version,
+            &keyring,
+        )
     }
 
     fn all_wanted(
@@ -112,6 +119,9 @@ impl ControlPlane<'_> {
         components: &[Component],
         action: Action,
     ) -> Result<(), HostError> {
+        if action == Action::Restart {
+            self.hand_over(keys, components).await?;
+        }
         let (layouts, round, credentials) = (&self.layouts, &self.round, &self.credentials);
         let (observations, desired) = (&self.observations, &self.run_config.desired);
         // Use the address from the observation that was made before the files were written.
@@ -141,7 +151,12 @@ impl ControlPlane<'_> {
                         tracing::warn!(host = %host.name(), %error, "a component did not become ready");
                         refused.push(*component);
                     }
-                    done => drop(done?),
+                    Err(error) => return Err(error),
+                    // The new API server serves no client yet, so this is the time to restart its proxy.
+                    Ok(_) if *component == Component::ApiServer && observations[&key].proxy.runs_other_agent => {
+                        host.service(Action::Restart, &layouts[&key].proxy_unit()).await?;
+                    }
+                    Ok(_) => {}
                 }
             }
             Ok(refused)
@@ -178,6 +193,25 @@ impl ControlPlane<'_> {
             }
         })
         .await
+    }
+
+    /// Prepares the restart of components, so that it leaves no lease without an active leader.
+    async fn hand_over(
+        &mut self,
+        keys: &BTreeSet<String>,
+        components: &[Component],
+    ) -> Result<(), HostError> {
+        let (desired, round) = (&self.run_config.desired, &self.round);
+        let done = self.fleet.some(keys, async |key, host| {
+            if !components.contains(&Component::ApiServer) {
+                stop_leaders(&host, &desired.name, components).await
+            } else if 1 < self.layouts.len() && !round.is_stuck(&key, Component::ApiServer) {
+                move_leaders(&host, &desired.name).await
+            } else {
+                Ok(())
+            }
+        });
+        most_severe(done.await).map(drop)
     }
 
     pub(super) async fn reconfigure(
@@ -345,7 +379,7 @@ pub(super) async fn put_all(host: &Locked, files: Vec<File>) -> Result<(), HostE
 }
 
 /// Enables a unit, and clears its failures if it has any.
-async fn prepare_start(host: &Locked, unit: &str) -> Result<(), HostError> {
+pub(super) async fn prepare_start(host: &Locked, unit: &str) -> Result<(), HostError> {
     let found = host.service(Action::Enable, unit).await?.unwrap_or_default();
     if found.active == "failed" || 0 < found.restarts {
         host.service(Action::ResetFailed, unit).await?;

@@ -2,7 +2,8 @@
 //!
 //! A stamp in the journal covers the whole unit, including the list of etcd members and the etcd generation. Neither always needs a
 //! restart, so a stamp is also compared with the desired unit as it would be with earlier values. Before a unit gets the new values,
-//! its stamp is replaced with that of the new unit. The list that an API server really uses is in its command line.
+//! its stamp is replaced with that of the new unit. The same holds for a unit that is pointed at the etcd proxy. The members or the proxy
+//! that an API server really uses are in its command line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -10,7 +11,7 @@ use std::net::SocketAddr;
 use formats::service::Definition;
 use host::HostError;
 use planner::control_plane::{
-    Component, Desired, Etcd, EtcdEndpoint, GENERATION, Keyring, Settings, Spec, Version,
+    Component, Desired, Etcd, EtcdEndpoint, GENERATION, Keyring, Route, Settings, Spec, Version,
     etcd_servers,
 };
 
@@ -56,9 +57,10 @@ impl HostReply<'_> {
         &self,
         component: Component,
         keyring: &Keyring,
+        route: Route,
         on_disk: Option<&Definition>,
     ) -> Result<Option<Settings>, HostError> {
-        let desired = &self.run_config.desired;
+        let desired = &*self.run_config.desired.with_route(route);
         let Some(started) = self.host_state.started(component) else {
             let version = self.runs(component).unwrap_or(desired.version);
             return Ok(Some(Settings { version, is_current: false }));
@@ -67,7 +69,7 @@ impl HostReply<'_> {
         let wanted = self.layout.wanted(desired, component, version, keyring)?;
         let mut is_current = started.stamp == wanted.stamp();
         if !is_current {
-            for earlier in self.equivalents(component, on_disk) {
+            for earlier in self.equivalents(desired, component, on_disk) {
                 // Only the unit may differ. After a restore, the encryption configuration may need older keys again.
                 let earlier = self.layout.wanted(&earlier, component, version, keyring)?;
                 is_current |= started.stamp == wanted.stamp_with_unit_of(&earlier);
@@ -77,8 +79,12 @@ impl HostReply<'_> {
     }
 
     /// Lists the earlier specs that may be in the journal, and whose differences from the desired spec need no restart by themselves.
-    fn equivalents(&self, component: Component, on_disk: Option<&Definition>) -> Vec<Desired> {
-        let desired = &self.run_config.desired;
+    fn equivalents(
+        &self,
+        desired: &Desired,
+        component: Component,
+        on_disk: Option<&Definition>,
+    ) -> Vec<Desired> {
         let mut specs = Vec::new();
         if let Some(unit) = on_disk
             && self.host_state.restored(component) == Some(desired.etcd.generation)
@@ -99,9 +105,14 @@ impl HostReply<'_> {
         ];
         let mut others = Vec::new();
         for spec in std::iter::once(desired).chain(&specs) {
-            others.extend(lists.iter().flatten().map(|it| spec.with_members(it)));
+            let direct = spec.with_route(Route::Direct);
+            others.extend(lists.iter().flatten().map(|it| direct.with_members(it)));
         }
         specs.extend(others);
+        // An interrupted apply may have recorded the stamp of the unit with the proxy, and a member may have failed since.
+        if desired.route == Route::Direct && Route::of(self.server_arguments()) == Route::Direct {
+            specs.push(desired.with_route(Route::Proxy).into_owned());
+        }
         specs
     }
 }

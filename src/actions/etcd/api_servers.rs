@@ -12,8 +12,9 @@ use super::{Consumer, EtcdCluster};
 use crate::actions::control_plane::{observe_api_server, restart_api_server};
 use crate::engine::{World as _, chain};
 
-/// The number of further observations before a removal is refused. An API server may be unready for a moment after a change of etcd.
-const RETRIES: usize = 3;
+/// The number of further observations before a removal is refused. After a change of etcd, an API server may be unready for a moment,
+/// and a proxy needs a few seconds to check a new member.
+const RETRIES: usize = 10;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl EtcdCluster<'_> {
@@ -24,7 +25,10 @@ impl EtcdCluster<'_> {
         }
         observed.control_planes = self.control_planes().await;
         for _ in 0..RETRIES {
-            if !matches!(self.next(observed), Next::Refuse(Refusal::StrandsApiServer { .. })) {
+            if !matches!(
+                self.next(observed),
+                Next::Refuse(Refusal::StrandsApiServer { .. } | Refusal::StrandsProxy { .. })
+            ) {
                 break;
             }
             sleep(RETRY_DELAY).await;
@@ -53,22 +57,23 @@ impl EtcdCluster<'_> {
     async fn control_planes(&mut self) -> Vec<ControlPlane> {
         let mut found = Vec::new();
         for (id, consumer) in self.recorded_consumers() {
-            let api_servers = self.serving_api_servers(&id, &consumer).await;
-            let nodes = consumer.hosts.len();
-            found.push(ControlPlane { id, name: consumer.name, nodes, api_servers });
+            found.push(self.control_plane(id, &consumer).await);
         }
         found
     }
 
-    /// Returns the API servers of a control plane that serve, by node. An unreachable node is tried only once in a run.
-    async fn serving_api_servers(
-        &mut self,
-        id: &str,
-        consumer: &Consumer,
-    ) -> BTreeMap<String, ApiServer> {
-        let mut found = BTreeMap::new();
+    /// Observes the API servers and proxies of a control plane. An unreachable node is tried only once in a run.
+    async fn control_plane(&mut self, id: String, consumer: &Consumer) -> ControlPlane {
+        let mut found = ControlPlane {
+            id,
+            name: consumer.name.clone(),
+            nodes: consumer.hosts.len(),
+            api_servers: BTreeMap::new(),
+            known_with_proxy: 0,
+            proxies: BTreeMap::new(),
+        };
         let Some(fleet) = (self.connector.0)(consumer) else { return found };
-        let unreachable = self.unreachable_nodes.entry(id.to_owned()).or_default();
+        let unreachable = self.unreachable_nodes.entry(found.id.clone()).or_default();
         let nodes: BTreeSet<String> =
             consumer.hosts.keys().filter(|it| !unreachable.contains(*it)).cloned().collect();
         let (name, cluster) = (&consumer.name, &self.run_config.own.id);
@@ -77,11 +82,20 @@ impl EtcdCluster<'_> {
         });
         for (node, answer) in answers.await {
             match answer {
-                Ok(Some(it)) if it.serves => {
-                    let (is_known, running, in_unit) = (it.is_known, it.running, it.in_unit);
-                    found.insert(node, ApiServer { is_known, running, in_unit });
+                Ok(Some(it)) => {
+                    found.proxies.extend(it.proxy.map(|passing| (node.clone(), passing)));
+                    let (is_known, in_unit) = (it.is_known, it.in_unit);
+                    match it.running {
+                        _ if !it.serves => {}
+                        Some(running) => drop(
+                            found
+                                .api_servers
+                                .insert(node, ApiServer { is_known, running, in_unit }),
+                        ),
+                        None => found.known_with_proxy += usize::from(is_known),
+                    }
                 }
-                Ok(_) => {}
+                Ok(None) => {}
                 Err(error) => {
                     tracing::warn!(host = node, error = %chain(&error), "cannot check which etcd members the API server uses");
                     if matches!(error, HostError::Unreachable { .. }) {

@@ -36,9 +36,10 @@ pub(super) fn desired(
     observations: &BTreeMap<String, HostObservation>,
 ) -> Result<Desired, String> {
     let wanted = layouts.iter().filter(|(key, _)| !is_former(key));
+    let rotation = ca_rotation::Rotation::latest(rotations(observations).into_values());
     let spec = |(key, layout): (&String, &HostLayout)| {
         let runs = observations.get(key).and_then(HostObservation::listen_address);
-        let leaves = run_config.leaves(layout, runs).map_err(|it| it.to_string())?;
+        let leaves = run_config.leaves(layout, runs, &rotation).map_err(|it| it.to_string())?;
         Ok((key.clone(), Spec { holds_ca: true, leaves }))
     };
     let hosts = wanted.map(spec).collect::<Result<_, String>>()?;
@@ -60,14 +61,14 @@ impl EtcdCluster<'_> {
             let call = "issue the etcd certificates".to_owned();
             HostError::Failed { host: host.clone(), call, reason }
         };
-        let desired =
-            desired(&self.run_config, &self.layouts, &self.observations).map_err(refused)?;
         self.run_config.cas().sync(self.fleet, &rotations(&self.observations)).await?;
         // Without a rotation file, `sync` has changed nothing since the observation that chose this step.
         if self.observations.values().any(|it| it.ca_rotation.is_recorded()) {
             self.observe_hosts().await;
         }
         for _ in 0..MAX_STEPS {
+            let desired =
+                desired(&self.run_config, &self.layouts, &self.observations).map_err(refused)?;
             let mut observed = observed(&self.layouts, &self.observations);
             observed.hosts.retain(|key, seen| seen.is_some() || !self.can_ignore(key));
             match pki::next(&desired, &observed) {

@@ -1,15 +1,14 @@
 //! The paths of a cluster's files on a host, and the systemd unit of its member.
 
+use super::initial::{INITIAL, Initial};
 use crate::actions::ca_rotation::{MARK, ROTATION_FILE, read_text};
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use formats::service::{self, Definition, DefinitionError, Hardening, Restart, Service};
 use planner::etcd::{
-    Desired, DirPath, Files, Name, PeerUrl, Placement, Settings, TextError, Token, Version,
-    initial_cluster, render,
+    Desired, DirPath, Files, Name, PeerUrl, Placement, Settings, TextError, Version, render,
 };
 use planner::host::{BINARIES, Metrics};
 use sha256::{Sha256, hex};
@@ -19,8 +18,6 @@ use host::{File, Host, HostError, HostName};
 
 /// The user that members run as.
 pub(super) const USER: &str = "etcd";
-/// The prefix of the bootstrap variables. etcd reads them only at its first start, so changing them needs no restart.
-const INITIAL: &str = "ETCD_INITIAL_CLUSTER";
 /// The subdirectory of `wal_dir` that holds the WAL. etcd creates the WAL directory under a temporary name and renames it, so it must
 /// own the parent directory, and the WAL directory cannot be a mount point (`Create` in server/storage/wal/wal.go).
 pub(super) const LOG: &str = "wal";
@@ -284,6 +281,7 @@ impl HostLayout {
         it.arguments = rendered.arguments;
         it.environment = rendered.environment.into_iter().collect();
         it.environment.extend(desired.secrets.variable());
+        it.environment.extend(service::trigger_variable(&desired.restart_triggers));
         // etcd reads its CAs when it starts.
         if !self.ca_mark.is_empty() {
             it.environment.insert("HA_CA_ROTATION".to_owned(), self.ca_mark.clone());
@@ -296,6 +294,7 @@ impl HostLayout {
             it.group = Some(USER.to_owned());
             it.after = vec!["network-online.target".to_owned()];
             it.wants = it.after.clone();
+            it.is_killed_last = true;
             it.hardening = Hardening::ALL.iter().copied().collect();
             it.writable = self.data_dirs().map(str::to_owned).collect();
         }
@@ -343,8 +342,6 @@ impl HostLayout {
         let (name, text) = (format!("etcd-{}", self.cluster), std::str::from_utf8(text).ok()?);
         let variables = String::from_utf8_lossy(environment.unwrap_or_default());
         let definition = service::parse(&name, text, &variables).ok()?;
-        let is_legacy =
-            service::render(&definition) != text || definition.stop_timeout != STOP_TIMEOUT;
         let mut found = Service::clone(&definition);
         let initial = found.environment.extract_if(.., |key, _| key.starts_with(INITIAL)).collect();
         let program = found.program.strip_prefix(&self.root)?.strip_prefix(&self.programs())?;
@@ -353,8 +350,12 @@ impl HostLayout {
         let address = found.arguments.iter().find_map(|it| it.strip_prefix(flag))?;
         let address = address.parse::<std::net::SocketAddr>().ok()?.ip();
         let is_whole = environment.is_some() || !service::has_secrets(&found);
-        let wanted = Service { stop_timeout: found.stop_timeout, ..self.service(desired, version) };
-        let is_current = is_whole && found == wanted;
+        let wanted = self.service(desired, version);
+        let Service { stop_timeout, is_killed_last, .. } = found;
+        let is_legacy = service::render(&definition) != text
+            || stop_timeout != STOP_TIMEOUT
+            || is_killed_last != wanted.is_killed_last;
+        let is_current = is_whole && found == Service { stop_timeout, is_killed_last, ..wanted };
         let settings = Settings { version, address, is_current };
         Some(UnitOnDisk { settings, is_legacy, initial: Initial(initial) })
     }
@@ -366,34 +367,6 @@ pub(super) struct UnitOnDisk {
     /// The unit has the format of an earlier provider version: it starts the same process, but lacks directives that were added later.
     pub(super) is_legacy: bool,
     pub(super) initial: Initial,
-}
-
-/// The bootstrap variables (`ETCD_INITIAL_CLUSTER*`), which etcd reads only at its first start.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Initial(BTreeMap<String, String>);
-
-impl Initial {
-    pub(super) fn new(
-        desired: &Desired,
-        token: &Token,
-        members: &BTreeMap<Name, PeerUrl>,
-        is_new: bool,
-    ) -> Self {
-        let members = members.iter().map(|(name, url)| (name.as_str(), url));
-        Self(initial_cluster(&desired.name, token, members, is_new).into_iter().collect())
-    }
-
-    /// Returns the members with which a first start would bootstrap a new cluster, or `None` if it would join an existing cluster.
-    pub(super) fn seeds(&self) -> Option<BTreeMap<Name, PeerUrl>> {
-        if self.0.get("ETCD_INITIAL_CLUSTER_STATE")? != "new" {
-            return None;
-        }
-        let seed = |it: &str| {
-            let (name, url) = it.split_once('=')?;
-            Some((name.parse().ok()?, PeerUrl::listed(url)))
-        };
-        Some(self.0.get(INITIAL)?.split(',').filter_map(seed).collect())
-    }
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ pub(crate) mod fake;
 mod hashes;
 mod health;
 mod host_state;
+mod initial;
 mod install;
 mod layout;
 mod learner;

@@ -20,7 +20,8 @@ use super::certificates::{judge, read_certificate};
 use super::consumers::Consumers;
 use super::failure::{last_exit, runs_with_data};
 use super::host_state::{HostState, Restoring};
-use super::layout::{HostLayout, Initial, UnitOnDisk};
+use super::initial::Initial;
+use super::layout::{HostLayout, UnitOnDisk};
 use super::progress::Work;
 use super::reply::{disks, is_gone, marks, pairs, read_journal, request, work};
 use super::run_config::{PEER, RunConfig, SERVER};
@@ -256,7 +257,7 @@ pub(super) async fn observe(
     let unit = seen.map_or(Unit::Absent, state);
     let has_data = facts.files[0].kind() != file::Kind::Absent;
     let runs = host_state.started.as_ref().map(|it| it.address).filter(|_| !unit.is_down());
-    let specs = run_config.leaves(layout, runs).unwrap_or_default();
+    let specs = run_config.leaves(layout, runs, &ca_rotation).unwrap_or_default();
     let recorded = Recorded::of(&records, &run_config.own.claim);
     let owner = run_config.own.owner(&recorded);
     let is_bare = owner == Owner::Unowned && unit == Unit::Absent;

@@ -9,7 +9,8 @@ use planner::etcd::{MemberId, Name, PeerUrl, Step, Token, Version};
 
 use super::EtcdCluster;
 use super::host_state::{HostState, first_ids};
-use super::layout::{HostLayout, Initial, USER};
+use super::initial::Initial;
+use super::layout::{HostLayout, USER};
 use super::members::request_error;
 use super::removal::Data;
 use crate::actions::host_state::Journal as _;

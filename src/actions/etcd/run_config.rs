@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use formats::etcd_proxy::SERVER_NAME;
 use formats::renewal;
 use host::{HostName, Hosts};
 use planner::etcd::{ClusterId, Desired, Settings};
@@ -12,7 +13,7 @@ use planner::pki::{self, CertificateSpec, Profile, ProfileError, Usage};
 
 use super::layout::HostLayout;
 use crate::actions::OwnedResource;
-use crate::actions::ca_rotation::CaSet;
+use crate::actions::ca_rotation::{CaSet, Rotation};
 use crate::actions::programs::Programs;
 use crate::actions::record_name;
 use crate::actions::renewal::Renewal;
@@ -76,6 +77,7 @@ impl RunConfig {
 
     /// Returns the profiles of a member's certificates, by name. `runs` is the address on which the member listens now. If it differs
     /// from the configured address, the certificates include both, because the member is reached at `runs` until it restarts.
+    /// `rotation` has the CA that signs them.
     ///
     /// # Errors
     /// A name or a lifetime is not valid in a certificate.
@@ -83,8 +85,11 @@ impl RunConfig {
         &self,
         layout: &HostLayout,
         runs: Option<IpAddr>,
+        rotation: &Rotation,
     ) -> Result<BTreeMap<String, Profile>, ProfileError> {
-        leaves(&self.certificates, layout.placement, runs)
+        // A name that the CA's constraints forbid would invalidate the whole certificate. API servers then do without their proxy.
+        let for_proxies = Some(SERVER_NAME).filter(|it| rotation.may_sign(it));
+        leaves(&self.certificates, layout.placement, runs, for_proxies)
     }
 
     pub(super) fn ca(&self) -> pki::CaSpec {
@@ -93,11 +98,11 @@ impl RunConfig {
     }
 }
 
-/// Lists the certificates that the CA signs for all members.
+/// Lists the certificates that a CA must be able to sign for all members.
 pub fn profiles(desired: &Desired, certificates: &CertificateSpec) -> Vec<Profile> {
     let members = desired.members.values();
     members
-        .flat_map(|it| leaves(certificates, *it, None).unwrap_or_default().into_values())
+        .flat_map(|it| leaves(certificates, *it, None, None).unwrap_or_default().into_values())
         .collect()
 }
 
@@ -105,6 +110,7 @@ fn leaves(
     certificates: &CertificateSpec,
     placement: Placement,
     runs: Option<IpAddr>,
+    for_proxies: Option<&str>,
 ) -> Result<BTreeMap<String, Profile>, ProfileError> {
     let mut names = vec![placement.address.to_string()];
     names.extend(runs.filter(|it| *it != placement.address).map(|it| it.to_string()));
@@ -115,9 +121,15 @@ fn leaves(
     names.extend(certificates.extra_sans.iter().cloned());
     // etcd's JSON gateway connects to its own member, with the server certificate as its client certificate.
     let usages = [Usage::Server, Usage::Client];
-    let leaf = |common_name: &str| {
-        Profile::new((common_name, None), &names, usages, certificates.validity)
+    let leaf = |(name, common_name, more): (&str, &str, Option<&str>)| {
+        let names = names.iter().map(String::as_str).chain(more);
+        Ok((
+            name.to_owned(),
+            Profile::new((common_name, None), names, usages, certificates.validity)?,
+        ))
     };
-    let leaves = [(SERVER, "etcd-server"), (PEER, "etcd-peer")];
-    leaves.into_iter().map(|(name, cn)| Ok((name.to_owned(), leaf(cn)?))).collect()
+    [(SERVER, "etcd-server", for_proxies), (PEER, "etcd-peer", None)]
+        .into_iter()
+        .map(leaf)
+        .collect()
 }

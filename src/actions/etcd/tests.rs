@@ -41,6 +41,7 @@ pub(super) fn desired() -> Desired {
         defragmentation: None,
         arguments: Arguments::default(),
         environment: Environment::default(),
+        restart_triggers: BTreeMap::new(),
         secrets: formats::service::Secrets::default(),
         lost_hosts: BTreeSet::new(),
         is_protected: false,

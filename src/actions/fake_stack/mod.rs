@@ -6,6 +6,7 @@
 mod server;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -34,6 +35,8 @@ pub(crate) struct Stack {
     api_servers: BTreeMap<String, Arc<Server>>,
     /// API servers that have started since a test last cleared this list.
     pub(crate) started: Vec<Arc<Server>>,
+    /// The hosts of the members that no proxy can connect to.
+    pub(crate) closed_to_proxies: BTreeSet<String>,
     /// The ID of the etcd cluster that stores the objects of `kubernetes`.
     cluster: Option<u64>,
     /// The host that was just asked for a snapshot, and the path of its settings.
@@ -75,6 +78,7 @@ impl SimulatedPrograms for Stack {
             self.started.extend(started);
         }
         self.follow_data(hosts);
+        self.teach_proxies(hosts);
         let cut_off = self.api_servers.keys().filter(|at| !self.reaches_etcd(hosts, at));
         self.kubernetes.cut_off = cut_off.cloned().collect();
         self.kubernetes.advance(hosts, now);
@@ -127,6 +131,26 @@ impl Stack {
         self.kubernetes.restore(objects);
     }
 
+    /// Gives each running proxy the serving members of the cluster that it reaches.
+    fn teach_proxies(&mut self, hosts: &Hosts) {
+        self.kubernetes.follow_proxies(hosts);
+        let served =
+            |at: &String| Some((format!("{at}:2379").parse().ok()?, self.etcd.served_cluster(at)?));
+        let served: BTreeMap<SocketAddr, u64> = hosts.keys().filter_map(served).collect();
+        for proxy in self.kubernetes.proxies.values_mut().filter(|it| it.runs()) {
+            match proxy.members.keys().find_map(|it| served.get(it)) {
+                Some(cluster) => {
+                    proxy.members = served
+                        .iter()
+                        .filter(|it| it.1 == cluster)
+                        .map(|it| (*it.0, !self.closed_to_proxies.contains(&it.0.ip().to_string())))
+                        .collect();
+                }
+                None => proxy.members = proxy.members.keys().map(|it| (*it, false)).collect(),
+            }
+        }
+    }
+
     fn take_snapshot(&mut self, host: &FakeHost, settings: &str) {
         let (settings, _) = Settings::parse(&host.file(settings).unwrap()).unwrap();
         let now = time::OffsetDateTime::from(SystemTime::now()).unix_timestamp();
@@ -160,8 +184,15 @@ impl Stack {
     fn reaches_etcd(&self, hosts: &Hosts, at: &str) -> bool {
         let server = &self.api_servers[at];
         let client = server.current(&hosts[at], "etcd-certfile");
+        let proxy = self.kubernetes.proxies.get(at).filter(|it| it.runs());
+        let knows = |on: &String| match server.flag("etcd-servers") {
+            list if !list.starts_with("unixs:") => list.contains(&format!("//{on}:")),
+            _ => {
+                proxy.is_some_and(|it| it.members.keys().any(|known| known.ip().to_string() == *on))
+            }
+        };
         self.members.iter().any(|(on, member)| {
-            server.flag("etcd-servers").contains(&format!("//{on}:"))
+            knows(on)
                 && self.etcd.served_cluster(on).is_some()
                 && is_trusted(&client, member.loaded("trusted-ca-file"))
                 && is_trusted(

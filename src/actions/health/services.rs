@@ -74,6 +74,11 @@ impl<'a> Services<'a> {
         host.logs(unit, LOG_LINES).await.unwrap_or_default()
     }
 
+    /// Returns true if the host has a unit.
+    pub(in crate::actions) fn is_installed(&self, unit: &str) -> bool {
+        self.facts.units.iter().any(|it| it.name == unit && it.load == "loaded")
+    }
+
     /// Checks a service that has no probe.
     pub(in crate::actions) async fn check_process(
         &self,
@@ -87,7 +92,7 @@ impl<'a> Services<'a> {
         &self,
         unit: &str,
     ) -> Result<Checked<()>, HostError> {
-        if self.facts.units.iter().any(|it| it.name == unit && it.load == "loaded") {
+        if self.is_installed(unit) {
             return self.check_process(unit).await;
         }
         Ok(Checked { answer: None, problems: Vec::new() })

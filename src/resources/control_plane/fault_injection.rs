@@ -9,6 +9,7 @@ mod issuers;
 mod members;
 mod network;
 mod postponements;
+mod proxies;
 mod recoveries;
 mod repairs;
 mod rotations;

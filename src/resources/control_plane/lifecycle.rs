@@ -49,7 +49,7 @@ impl HostResource for ControlPlane {
     const NAME: &'static str = "ha_control_plane";
     const KIND: &'static str = KIND;
     const DISPLAY_NAME: &'static str = "control plane";
-    const CREATE_LEFTOVERS: &'static str = "the units `kube-apiserver-<name>`, `kube-controller-manager-<name>` and `kube-scheduler-<name>`, /etc/kubernetes-<name> and the records of the control plane in /var/lib/ha-agent/records on each host, and the keys below `etcd_prefix` in etcd";
+    const CREATE_LEFTOVERS: &'static str = "the units `kube-apiserver-<name>`, `kube-controller-manager-<name>`, `kube-scheduler-<name>` and `kube-etcd-proxy-<name>`, /etc/kubernetes-<name> and the records of the control plane in /var/lib/ha-agent/records on each host, and the keys below `etcd_prefix` in etcd";
     const DESTROY_CONSEQUENCE: Option<&'static str> =
         Some("all clients would lose the Kubernetes API");
     const REMOVAL_KIND: Kind = Kind::MoveAside;
@@ -249,12 +249,13 @@ impl HostResource for ControlPlane {
         )?;
         // If a node's settings change, its last observed settings are no longer current.
         let before = prior.and_then(spec::desired).and_then(Result::ok);
-        let is_same = |key: &str| {
-            let is_alike = |key| before.as_ref().is_some_and(|it| is_alike(it, &desired, &key));
+        let is_same = |key: &str, uses_proxy| {
+            let is_alike =
+                |key| before.as_ref().is_some_and(|it| is_alike(it, &desired, &key, uses_proxy));
             prior.is_none() || name(key).is_some_and(is_alike)
         };
         let last = private.last.iter().filter_map(|(key, it)| {
-            let is_current = it.is_current && is_same(key);
+            let is_current = it.is_current && is_same(key, it.uses_proxy);
             Some((key.clone(), Settings { version: it.version.parse().ok()?, is_current }))
         });
         let cluster = wanted.name.or_default();

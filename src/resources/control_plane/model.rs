@@ -43,6 +43,8 @@ model! {
     /// the last node, and without them no etcd snapshot can be read. Set `recovery_recipients` to get a bundle that restores the keys.
     /// Keep a copy of the bundle, and the private key that decrypts it, separately from the nodes and the state.
     ///
+    /// Each API server reaches etcd through a proxy on its node, which moves it away from a member that fails.
+    ///
     /// The controller manager and the scheduler connect to the API server of their own node. The API servers can reach webhooks and
     /// aggregated APIs in pods once these hosts are also in an `ha_node_pool`.
     ///
@@ -60,7 +62,7 @@ model! {
         endpoint: Value<String> = required().changes_online().check(text("`host:port`, such as `api.example.test:6443` or `[2001:db8::1]:6443`", |it| it.parse::<Endpoint>().is_ok())),
         /// The etcd cluster: `access` of an `ha_etcd_cluster`. A cluster with another `id` and another CA is accepted only if it
         /// was restored from a snapshot.
-        etcd: Value<EtcdAccessModel> = required().from_resource().changes("restarts an API server if too few of the members that it uses remain, and all components if the generation changes and the restore has not restarted them"),
+        etcd: Value<EtcdAccessModel> = required().from_resource().changes("other members restart no API server that uses the etcd proxy; another generation restarts the components that the restore has not restarted"),
         /// Prefix of all keys in etcd. A create is refused if etcd has objects below the prefix and no host has their encryption keys.
         /// The exception is another tool's snapshot with unencrypted Secrets: after its restore, the first control plane adopts the objects.
         etcd_prefix: Value<String> = optional().default("/registry").refuses_change().check(text("a path of letters, digits, `-`, `_`, `.` and `/`, such as `/registry`", |it| it.parse::<Prefix>().is_ok())),
@@ -128,6 +130,8 @@ model! {
         /// Time for which a stopping API server still accepts connections after it has reported that it is not ready. Set it to at least
         /// twice the time that the load balancer needs to notice.
         shutdown_delay: Value<Duration> = optional().default("5s").same_when(same_duration).restarts(API_SERVER),
+        /// Arbitrary values. Adding, changing or removing one restarts the components, one node at a time.
+        restart_triggers: Value<BTreeMap<String, String>> = optional().restarts(EVERYTHING),
         /// Certificate settings. Certificates are renewed when a third of their lifetime is left, and are reloaded without a restart.
         certificates: Value<CertificatesModel> = optional().default(Datum::Map(BTreeMap::new())).changes_online(),
         /// Your own CA, or a CA that your company's CA signs. Default: the hosts generate a CA.

@@ -62,6 +62,7 @@ pub(super) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel
     omit_if_unknown(&mut it.rotations, &mut placeholders);
     placeholders.omit(&mut it.trust_previous_service_account_key);
     placeholders.omit(&mut it.verify_kubelet_certificates);
+    placeholders.omit(&mut it.restart_triggers);
     // `migrate_from` is not part of the spec.
     it.migrate_from = Value::Null;
     // `encryption_at_rest = "kms"` would be refused once the unknown `kms` is omitted.

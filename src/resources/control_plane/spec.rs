@@ -7,7 +7,7 @@ use std::str::FromStr;
 use formats::recovery::Recipient;
 use planner::control_plane::{
     Arguments, Audit, Component, Desired, Encryption, Environment, Etcd, Extras, Issuer, Refusal,
-    Spec, Subject, TlsVersion, Word,
+    Route, Spec, Subject, TlsVersion, Word,
 };
 use planner::host::{Metrics, Placement};
 use planner::name::OnDestroy;
@@ -111,6 +111,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         version: model.version.known()?.parse().ok()?,
         endpoint: model.endpoint.known()?.parse().ok()?,
         etcd: Etcd { endpoints, generation: u64::try_from(*etcd.generation.known()?).ok()? },
+        route: Route::allowed_by(&etcd.ca_certificate.or_default(), &api_server.arguments),
         etcd_prefix: model.etcd_prefix.known()?.parse().ok()?,
         nodes: locations,
         port: *model.port.known()?,
@@ -147,6 +148,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         tls_cipher_suites: suites,
         metrics: Metrics::named(model.metrics.known()),
         shutdown_delay: *model.shutdown_delay.known()?,
+        restart_triggers: model.restart_triggers.or_default(),
         recipients,
         lost_hosts: model.lost_hosts.known()?.iter().filter_map(|it| name(it)).collect(),
         is_protected: *model.deletion_protection.known()?,

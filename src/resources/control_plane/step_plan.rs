@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use planner::Kind;
 use planner::control_plane::{
-    Component, Data, Desired, Facts, KeysId, Leader, Leaders, Node, Observed, Part, Refusal,
-    Rewrite, Rotation, Settings, Step, StoredBundle, Version, VersionError, changed_settings,
-    describe_steps, is_sufficient, next, predict, read_at_start, renders_same,
+    Component, Data, Desired, Facts, KeysId, Leader, Leaders, Node, Observed, Part, ProxyState,
+    Refusal, Rewrite, Rotation, Route, Settings, Step, StoredBundle, Version, VersionError,
+    changed_settings, describe_steps, is_sufficient, next, predict, read_at_start, renders_same,
 };
 use planner::host::{Certificates, MachineId, Owner, Unit};
 use planner::name::Name;
@@ -260,6 +260,13 @@ fn set_healthy(facts: &mut Facts, before: (&Desired, &Name), now: (&Desired, &Na
     facts.socket = before.0.nodes.get(before.1).map(|it| before.0.socket(*it));
     let members = &before.0.etcd.endpoints;
     facts.etcd_servers = (*members != now.0.etcd.endpoints).then(|| members.clone());
+    let preferred =
+        |(it, key): (&Desired, &Name)| it.nodes.get(key).map(|at| it.preferred_members(*at));
+    facts.proxy = match before.0.route {
+        Route::Direct => ProxyState::Absent,
+        Route::Proxy if preferred(before) == preferred(now) => ProxyState::Current,
+        Route::Proxy => ProxyState::Outdated,
+    };
     // The planner decides whether other etcd members require a restart, and a restore starts the components by itself.
     let equivalent = now.0.with_members(members);
     let generation = before.0.etcd.generation.min(now.0.etcd.generation);
@@ -275,7 +282,10 @@ fn set_healthy(facts: &mut Facts, before: (&Desired, &Name), now: (&Desired, &Na
 
 /// Replaces the etcd members that follow from the state by those with which the API server of the node `key` was last seen.
 fn set_last_members(facts: &mut Facts, private: &PrivateState, key: &Name) {
-    if let Some(list) = private.last.get(key.as_str()).and_then(|it| it.etcd_servers.as_ref()) {
+    let Some(last) = private.last.get(key.as_str()) else { return };
+    if last.uses_proxy {
+        facts.etcd_servers = None;
+    } else if let Some(list) = &last.etcd_servers {
         facts.etcd_servers = list.iter().map(|it| it.parse().ok()).collect();
     }
 }
@@ -294,11 +304,11 @@ fn stop_unreachable(former: &mut BTreeMap<Name, Node>, private: &PrivateState) {
 }
 
 /// Returns true if no component of the node needs a restart to go from the settings of `before` to those of `now`.
-pub(super) fn is_alike(before: &Desired, now: &Desired, key: &Name) -> bool {
+pub(super) fn is_alike(before: &Desired, now: &Desired, key: &Name, uses_proxy: bool) -> bool {
     let members = &before.etcd.endpoints;
     let at = now.nodes.get(key);
     let equivalent = now.with_members(members);
-    at.is_some_and(|it| is_sufficient(members, &now.etcd.endpoints, it.address))
+    at.is_some_and(|it| uses_proxy || is_sufficient(members, &now.etcd.endpoints, it.address))
         && Component::ALL
             .iter()
             .all(|it| renders_same(*it, (before, key), (&equivalent, key), read_at_start))

@@ -18,6 +18,7 @@ use super::{
     step_plan, step_text,
 };
 use crate::actions::OwnedResource;
+use crate::actions::ca_rotation::Rotation;
 use crate::actions::ca_rotation::{converge_with_rotation, repair_cas};
 use crate::actions::etcd::{
     Consumer, EtcdCluster as World, HostLayout, HostObservation, KIND, Restore, RestoreRequest,
@@ -254,7 +255,7 @@ impl HostResource for EtcdCluster {
             desired,
         };
         for (key, layout) in &layouts {
-            run_config.leaves(layout, None).map_err(|err| {
+            run_config.leaves(layout, None, &Rotation::default()).map_err(|err| {
                 let error = Diagnostic::error(
                     format!("Invalid certificate settings for the etcd member {key}"),
                     &err,

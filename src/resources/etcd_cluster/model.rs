@@ -87,6 +87,8 @@ model! {
         environment_wo: Value<BTreeMap<String, String>> = optional().write_only(),
         /// Version of `environment_wo`, starting at 1. Raise it to send new values to the hosts.
         environment_wo_version: Value<i64> = optional().restarts("etcd"),
+        /// Arbitrary values. Adding, changing or removing one restarts the members, one at a time.
+        restart_triggers: Value<BTreeMap<String, String>> = optional().restarts("etcd"),
         /// Settings for the cluster's certificates. A certificate is renewed when a third of its lifetime remains.
         certificates: Value<CertificatesModel> = optional().default(Datum::Map(BTreeMap::new())),
         /// Your own CA, or a CA that your organisation's CA signs. Default: the hosts generate a CA.
@@ -194,6 +196,9 @@ pub(super) fn complete(model: &mut EtcdClusterModel) {
 pub(super) fn has_same_settings(one: &EtcdClusterModel, other: &EtcdClusterModel) -> bool {
     let mut it = EtcdClusterModel { version: other.version.clone(), ..one.clone() };
     it.take(other, |rules| !matches!(rules.change, Change::Restart(_)));
+    if it.restart_triggers.or_default() == other.restart_triggers.or_default() {
+        it.restart_triggers.clone_from(&other.restart_triggers);
+    }
     it == *other
 }
 

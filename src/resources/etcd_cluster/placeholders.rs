@@ -35,6 +35,7 @@ pub(super) fn with_placeholders(model: &EtcdClusterModel) -> (EtcdClusterModel, 
     if it.environment_wo_version.is_unknown() {
         placeholders.value(&mut it.environment_wo_version, 1);
     }
+    placeholders.omit(&mut it.restart_triggers);
     // A restore has other steps and refusals than an ordinary update.
     placeholders.0 &= it.restore.encode().is_wholly_known();
     // The caller validates `certificates` separately.

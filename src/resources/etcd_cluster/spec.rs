@@ -108,6 +108,7 @@ fn read(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
         arguments,
         environment,
         secrets,
+        restart_triggers: model.restart_triggers.or_default(),
         lost_hosts: model.lost_hosts.known()?.iter().filter_map(|it| name(it)).collect(),
         is_protected: *model.deletion_protection.known()?,
         on_destroy: match model.on_destroy.known()?.as_str() {

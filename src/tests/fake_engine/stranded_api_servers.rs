@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use planner::control_plane::Route;
 use serde_json::{Value as Json, json};
 use testkit::sequences::IDENTITY;
 use tfplugin::api::erase_resource;
@@ -37,7 +38,7 @@ struct Workspace {
 
 impl Workspace {
     /// Creates the nodes a, b and c with the only etcd member a, and then adds the members d and e to etcd alone.
-    async fn new() -> Self {
+    async fn new(route: Route) -> Self {
         let binaries = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
         let files = binaries.iter().map(|it| format!("v1.34.4/bin/linux/amd64/{it}"));
         let files = files.chain(["etcd-v3.6.16-linux-amd64.tar.gz".to_owned()]);
@@ -48,6 +49,7 @@ impl Workspace {
         let addresses: Vec<_> = ('a'..='e').map(address).collect();
         let machines = Machines::new(&addresses.iter().map(String::as_str).collect::<Vec<_>>());
         machines.programs().kubernetes.skips_delays = true;
+        machines.programs().kubernetes.lacks_server_name = route == Route::Direct;
         let resources =
             [erase_resource(OnHosts(EtcdCluster)), erase_resource(OnHosts(ControlPlane))];
         let [etcd, control_plane] = resources.map(|it| Terraform::new(it, provider.clone()));
@@ -99,7 +101,7 @@ impl Workspace {
 async fn restarts_api_server_before_its_last_member_goes_down() {
     let rolling = edited(cluster("ade"), &json!({"election_timeout": "2s"}));
     for config in [cluster("de"), rolling] {
-        let mut on = Box::pin(Workspace::new()).await;
+        let mut on = Box::pin(Workspace::new(Route::Direct)).await;
         on.apply_control_plane().await;
         let before = on.processes();
         on.apply_etcd(&config).await.unwrap();
@@ -112,7 +114,7 @@ async fn restarts_api_server_before_its_last_member_goes_down() {
 
 #[tokio::test(start_paused = true)]
 async fn refuses_removal_until_api_server_can_restart() {
-    let mut on = Box::pin(Workspace::new()).await;
+    let mut on = Box::pin(Workspace::new(Route::Direct)).await;
     let before = on.processes();
     let error = on.apply_etcd(&cluster("de")).await.unwrap_err();
     assert!(error.contains("its unit names no healthy member that stays"), "{error}");
@@ -129,4 +131,18 @@ async fn refuses_removal_until_api_server_can_restart() {
     on.machines.host(&address('c')).set_unreachable(false);
     on.apply_etcd(&cluster("de")).await.unwrap();
     on.assert_answers(NODES);
+}
+
+#[tokio::test(start_paused = true)]
+async fn removes_member_once_proxies_can_use_another() {
+    let mut on = Box::pin(Workspace::new(Route::Proxy)).await;
+    let before = on.processes();
+    on.machines.programs().closed_to_proxies = [address('d'), address('e')].into();
+    let error = on.apply_etcd(&cluster("de")).await.unwrap_err();
+    assert!(error.contains("the etcd proxy of prod on a can use a, but none"), "{error}");
+    on.machines.programs().closed_to_proxies.clear();
+    on.apply_etcd(&cluster("de")).await.unwrap();
+    on.assert_answers(NODES);
+    on.apply_control_plane().await;
+    assert_eq!(on.processes(), before);
 }

@@ -39,6 +39,8 @@ pub(super) fn all() -> Vec<String> {
         ("etcd", Fault::QuotaNearlyFull(89)),
         ("etcd", Fault::DiskNearlyFull { path: s("/var/lib/etcd/prod"), percent: 93 }),
         ("kube-apiserver", Fault::LoopbackExpires(1010)),
+        ("kube-apiserver", Fault::LacksProxy { is_in_unit: true }),
+        ("kube-apiserver", Fault::LacksProxy { is_in_unit: false }),
         ("haproxy", Fault::RestartPending(s("/usr/lib/x86_64-linux-gnu/libc.so.6"))),
         ("kubelet", sysctl("0", Some("/etc/sysctl.d/99-cis.conf"))),
         ("kubelet", sysctl("1", Some("/etc/sysctl.d/99-cis.conf"))),

@@ -91,6 +91,7 @@ pub(super) fn of_etcd() -> Vec<String> {
             node: s("cp-1"),
             has_current_unit: true,
         },
+        R::StrandsProxy { label: s("etcd-1"), control_plane: s("prod"), node: s("cp-1") },
         R::WrongMachine(a()),
         R::HalfRestored(2),
         R::Unhealthy(vec![a()]),

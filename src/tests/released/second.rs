@@ -237,7 +237,7 @@ fn opens_recovery_bundle_with_rotated_keys() {
 /// Today's provider derives the same units, keys and restart stamps from the keyring and the CA files. The stopped service at the end
 /// proves that the host was read. The files of the load balancer depend on package versions, which simulated hosts do not report.
 #[tokio::test(start_paused = true)]
-async fn finds_no_drift_in_host_files() {
+async fn finds_only_corrections_in_host_files() {
     // Copies of the agent were not captured, and certificates and snapshots grow old.
     let expected =
         ["renew-certificates-", "backup/ha-agent is missing", "expires on", "expired on"];
@@ -247,18 +247,22 @@ async fn finds_no_drift_in_host_files() {
             .retain(|line| line.starts_with("a: ") && !expected.iter().any(|it| line.contains(it)));
         found
     };
-    for (kind, unit) in [
-        ("ha_etcd_cluster", "etcd-store.service"),
-        ("ha_control_plane", "kube-apiserver-prod.service"),
-        ("ha_etcd_backup", "etcd-backup-store_nightly.service"),
+    let lacks_oom_score = "a: etcd-store.service was written by an earlier provider version";
+    for (kind, unit, corrections) in [
+        ("ha_etcd_cluster", "etcd-store.service", &[lacks_oom_score, super::LACKS_NAME][..]),
+        ("ha_control_plane", "kube-apiserver-prod.service", &[super::LACKS_PROXY]),
+        ("ha_etcd_backup", "etcd-backup-store_nightly.service", &[]),
     ] {
         let cluster = Cluster::new();
         let (mut terraform, config) = terraform_with(kind, &cluster.object(kind));
         terraform.has_empty_plan(&cluster, Some(&config)).await;
-        assert_eq!(unexpected(&terraform), [""; 0], "{kind}");
+        assert_eq!(unexpected(&terraform), corrections, "{kind}");
         cluster.host("a").crash(unit);
         terraform.has_empty_plan(&cluster, Some(&config)).await;
-        assert_eq!(unexpected(&terraform), [format!("a: {unit} does not run")]);
+        assert_eq!(
+            unexpected(&terraform),
+            [corrections, &[&format!("a: {unit} does not run")]].concat()
+        );
     }
 }
 

@@ -107,6 +107,30 @@ fn interrupt_in(on: &ControlPlaneEnv, phase: &str) {
 
 #[test]
 #[ignore = "takes minutes: run by `make soak`"]
+fn leaves_proxy_before_etcd_ca_forbids_its_name() {
+    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+    let uses_proxy = || {
+        let line = fs::read_to_string(format!("/proc/{}/cmdline", on.components("a")[0])).unwrap();
+        line.contains("--etcd-servers=unixs:")
+    };
+    configure(&on, &[], &[]);
+    on.apply();
+    write_secret(&on);
+    assert!(uses_proxy());
+
+    let constrained = constrained_ca(&on);
+    configure(&on, &[], &[&constrained]);
+    on.apply();
+    assert!(!uses_proxy());
+    configure(&on, &[], &[&constrained, END]);
+    on.apply_until_clean();
+    assert!(reads_secret(&on, "kubeconfig"));
+    on.run(&["plan"]).succeeds().prints("does not use the etcd proxy");
+    assert!(!on.root("a").join("etc/systemd/system/kube-etcd-proxy-prod.service").exists());
+}
+
+#[test]
+#[ignore = "takes minutes: run by `make soak`"]
 fn refuses_unusable_ca_and_reverses_rotation() {
     let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
     configure(&on, &[], &[]);

@@ -19,7 +19,7 @@ struct Service {
 
 const NO_BACKEND: &str = "ip daddr != $vip tcp dport 6443";
 
-const SERVICES: [Service; 13] = [
+const SERVICES: [Service; 14] = [
     Service {
         host: "c",
         unit: "etcd-prod",
@@ -33,6 +33,8 @@ const SERVICES: [Service; 13] = [
             "kube-apiserver-prod.service on d cannot reach the etcd member a",
         )),
     },
+    // The cell of the API server cuts the connections of its proxy.
+    Service { host: "d", unit: "kube-etcd-proxy-prod", cut: None },
     Service {
         host: "d",
         unit: "kube-controller-manager-prod",

@@ -18,6 +18,7 @@ use harness::lab::endpoint::EndpointEnv;
 use harness::processes::{Daemon, poll};
 use harness::published::Published;
 use harness::run::Run;
+use harness::workspace::Workspace;
 
 use crate::examples::example;
 use crate::nodes;
@@ -103,6 +104,14 @@ fn start_store(lab: &Lab) -> Option<Daemon> {
     ))
 }
 
+/// Runs the command `status` for the resources of a workspace.
+pub(crate) fn status(at: &Workspace) -> Run {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_terraform-provider-ha"));
+    command.arg("status").env("XDG_STATE_HOME", at.path("state-home"));
+    command.envs(at.environment.iter().map(|(name, value)| (name, value)));
+    Run::new("status", &command.output().unwrap())
+}
+
 /// Returns true for any warning except the two about the way in which the test runs Terraform.
 fn has_warning(plan: &Run) -> bool {
     let mut titles = plan.text.lines().filter_map(|it| it.strip_prefix("Warning: "));
@@ -166,11 +175,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn status(&self) -> Run {
-        let at = &self.on.control_plane.on.at;
-        let mut command = Command::new(env!("CARGO_BIN_EXE_terraform-provider-ha"));
-        command.arg("status").env("XDG_STATE_HOME", at.path("state-home"));
-        command.envs(at.environment.iter().map(|(name, value)| (name, value)));
-        Run::new("status", &command.output().unwrap())
+        status(&self.on.control_plane.on.at)
     }
 
     /// Asserts that the first plan has this sentence, and that the check for pipelines fails. Returns the plan.

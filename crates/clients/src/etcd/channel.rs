@@ -10,6 +10,7 @@ use http::uri::{Authority, Scheme};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
@@ -86,6 +87,15 @@ impl Credentials {
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Self(Arc::new(config)))
     }
+
+    /// Returns credentials that present the same client certificate, but trust any server, as those of [`Self::none`] do.
+    #[must_use]
+    pub fn for_any_server(&self) -> Self {
+        let mut config = ClientConfig::clone(&self.0);
+        config.dangerous().set_certificate_verifier(Arc::new(Anybody(Arc::new(backend()))));
+        config.resumption = Resumption::disabled();
+        Self(Arc::new(config))
+    }
 }
 
 /// Certificate verifier that accepts any server that holds the private key of the certificate that it presents.
@@ -149,7 +159,14 @@ impl Channel {
         address: IpAddr,
         credentials: &Credentials,
     ) -> Result<Self, OpenError> {
-        let name = ServerName::IpAddress(address.into());
+        Self::open_as(stream, ServerName::IpAddress(address.into()), credentials).await
+    }
+
+    pub(super) async fn open_as(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        name: ServerName<'static>,
+        credentials: &Credentials,
+    ) -> Result<Self, OpenError> {
         let connector = TlsConnector::from(Arc::clone(&credentials.0));
         let stream = connector.connect(name, stream).await.map_err(OpenError::Tls)?;
         Self::open_without_tls(stream).await

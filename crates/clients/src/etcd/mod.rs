@@ -9,6 +9,7 @@ mod defragmentation;
 pub mod fake;
 mod health;
 mod last_snapshot;
+mod members;
 mod metrics;
 mod renewals;
 
@@ -18,10 +19,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use etcd_client::proto::PbMemberListResponse;
 use etcd_client::{
     AlarmAction, AlarmOptions, Client, GetOptions, MemberAddOptions, SortOrder, SortTarget,
 };
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -34,6 +35,7 @@ pub use self::channel::{Channel, Credentials, OpenError};
 pub use self::defragmentation::{LeaseId, Turns};
 pub use self::health::{Health, health};
 pub use self::last_snapshot::{Cover, CoverKey};
+pub use self::members::{Member, Members};
 pub use self::metrics::snapshots_saved;
 
 /// Timeout for ordinary calls. etcd itself gives up after 7 s (`ReqTimeout` with the default election timeout).
@@ -49,28 +51,6 @@ const NO_KEY: &[u8] = b"\0terraform-provider-ha/no-such-key";
 /// A connection to one member.
 #[derive(Clone)]
 pub struct Api(Arc<Client>);
-
-/// Membership of a cluster, from a linearizable member list.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Members {
-    /// ID of the cluster.
-    pub cluster: u64,
-    /// Voters and learners.
-    pub members: Vec<Member>,
-}
-
-/// A member of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
-    /// ID that was assigned when the member was added.
-    pub id: u64,
-    /// Name of the member. Empty until it has started.
-    pub name: String,
-    /// URLs at which the other members reach it.
-    pub peer_urls: Vec<String>,
-    /// True if the member is a learner, which has no vote.
-    pub is_learner: bool,
-}
 
 /// Failure of a call to a member.
 #[derive(Debug, thiserror::Error)]
@@ -136,7 +116,28 @@ impl Api {
         address: IpAddr,
         credentials: &Credentials,
     ) -> Result<Self, CallError> {
-        let opened = timeout(OPEN_LIMIT, Channel::open(stream, address, credentials)).await;
+        Self::open_as(stream, ServerName::IpAddress(address.into()), credentials).await
+    }
+
+    /// Opens a session over `stream` with a member whose certificate is valid for the DNS name `name`.
+    ///
+    /// # Errors
+    /// The handshake fails or times out, or the member's certificate is not trusted.
+    pub async fn open_by_name(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        name: &'static str,
+        credentials: &Credentials,
+    ) -> Result<Self, CallError> {
+        let name = name.try_into().map_err(|it| OpenError::Credentials(Box::new(it)))?;
+        Self::open_as(stream, name, credentials).await
+    }
+
+    async fn open_as(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        name: ServerName<'static>,
+        credentials: &Credentials,
+    ) -> Result<Self, CallError> {
+        let opened = timeout(OPEN_LIMIT, Channel::open_as(stream, name, credentials)).await;
         let channel = opened.map_err(|_| CallError::Late("connect"))??;
         // Without a user and password, `from_channel` sends nothing and the client never retries a call. The future is boxed because the
         // clients for all etcd services are large, and would otherwise enlarge every future that awaits this one.
@@ -150,35 +151,6 @@ impl Api {
     /// The call fails or times out.
     pub async fn status(&self) -> Result<StatusResponse, CallError> {
         Ok(ask("read the member's status", self.0.maintenance_client().status()).await?.0)
-    }
-
-    /// Returns the member list as a quorum knows it. Success therefore also shows that this member serves requests.
-    ///
-    /// # Errors
-    /// The call fails or times out, the cluster has no quorum, or this member is a learner.
-    pub async fn members(&self) -> Result<Members, CallError> {
-        let listed = async {
-            // etcd-client requests the member's local list, which may be stale. A preceding linearizable read brings the member up to
-            // date, as etcd itself does for a linearizable list.
-            let nothing = GetOptions::new().with_count_only();
-            let read = self.0.kv_client().get(NO_KEY, Some(nothing)).await;
-            // With authentication enabled, etcd checks permissions only after the member is up to date (`Range` in
-            // server/etcdserver/v3_server.go). A denied read is therefore enough, and listing members needs no permission.
-            let is_barred = |it: &Status| it.code() == Code::PermissionDenied;
-            if !matches!(&read, Err(etcd_client::Error::GRpcStatus(it)) if is_barred(it)) {
-                read?;
-            }
-            self.0.cluster_client().member_list().await
-        };
-        let PbMemberListResponse { header, members } = ask("list the members", listed).await?.0;
-        let members = members.into_iter().map(|it| Member {
-            id: it.id,
-            name: it.name,
-            peer_urls: it.peer_ur_ls,
-            is_learner: it.is_learner,
-        });
-        let cluster = header.map(|it| it.cluster_id).unwrap_or_default();
-        Ok(Members { cluster, members: members.collect() })
     }
 
     /// Returns the hash of all keys up to this revision, with the revision at which the hashed history begins. Two hashes can be

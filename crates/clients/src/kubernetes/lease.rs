@@ -2,9 +2,10 @@
 
 use http::{Method, StatusCode};
 use serde::Deserialize;
+use serde_json::json;
 use time::{Date, Month, OffsetDateTime, Time, UtcOffset};
 
-use super::{Answer, Api, CallError};
+use super::{Answer, Api, CallError, Request};
 
 /// API path of the Leases in `kube-system`.
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/";
@@ -18,7 +19,15 @@ pub struct Lease {
 
 #[derive(Deserialize)]
 struct Object {
+    #[serde(default)]
+    metadata: Metadata,
     spec: Spec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Metadata {
+    resource_version: String,
 }
 
 #[derive(Deserialize)]
@@ -48,11 +57,43 @@ impl Api {
             _ => Err(answer.into_error(call())),
         }
     }
+
+    /// Clears the component's Lease if `holder` still has it, so that a standby need not wait for it to expire. The holder's process
+    /// must have exited.
+    ///
+    /// # Errors
+    /// A request fails, or the Lease changed after it was read.
+    pub async fn release_lease(&self, component: &str, holder: &str) -> Result<(), CallError> {
+        let path = format!("{LEASES}{component}");
+        let found = self.get::<Object>(&path).await?;
+        let Some(found) = found.filter(|it| it.spec.holder_identity == holder) else {
+            return Ok(());
+        };
+        // With the resource version, the patch is a compare-and-swap. The other values are those that client-go writes for a release.
+        let release = json!({
+            "metadata": { "resourceVersion": found.metadata.resource_version },
+            "spec": { "holderIdentity": "", "leaseDurationSeconds": 1 },
+        });
+        self.request(Request::Patch(&release), &path).await.map(drop)
+    }
+
+    /// Asks a controller manager or a scheduler whether it holds its Lease. The client needs the permission to read `/metrics`.
+    ///
+    /// # Errors
+    /// The component does not answer, or rejects the request.
+    pub async fn is_leader(&self, component: &str) -> Result<bool, CallError> {
+        let answer = self.send(Method::GET, "/metrics", None).await?;
+        if answer.status != StatusCode::OK {
+            return Err(answer.into_error(format!("read the metrics of {component}")));
+        }
+        let leads = format!("leader_election_master_status{{name=\"{component}\"}} 1");
+        Ok(String::from_utf8_lossy(&answer.text).lines().any(|it| it == leads))
+    }
 }
 
 /// Parses a Lease, and checks its expiry against the response's `Date` header, because other clocks may be wrong.
 fn read(answer: &Answer) -> Result<Option<Lease>, &'static str> {
-    let Object { spec } =
+    let Object { spec, .. } =
         serde_json::from_slice(&answer.text).map_err(|_| "the response is not a Lease")?;
     let Some(renewed) = spec.renew_time else { return Ok(None) };
     let renewed = micro_time(&renewed).ok_or("the Lease has an invalid `renewTime`")?;

@@ -6,10 +6,15 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
+use sha256::{Sha256, hex};
+
 use super::{Definition, Service};
 
 /// Name prefixes of the provider's own variables, which are not secret and stay in the unit.
-const OWN: [&str; 3] = ["ETCD_INITIAL_CLUSTER", "HA_ETCD_GENERATION", VERSION];
+const OWN: [&str; 4] = ["ETCD_INITIAL_CLUSTER", "HA_ETCD_GENERATION", VERSION, TRIGGERS];
+
+/// Variable that holds a digest of `restart_triggers`.
+const TRIGGERS: &str = "HA_RESTART_TRIGGERS";
 /// Variable that holds the version of the [`Secrets`] that a process was started with.
 const VERSION: &str = "HA_ENVIRONMENT_VERSION";
 /// Comment line that precedes the secret variables in the file.
@@ -35,6 +40,16 @@ impl fmt::Debug for Secrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Secrets({})", self.version)
     }
+}
+
+/// Returns the variable that represents `restart_triggers` in a unit, or `None` if there are no triggers.
+pub fn trigger_variable(triggers: &BTreeMap<String, String>) -> Option<(String, String)> {
+    let mut all = Sha256::new();
+    for text in triggers.iter().flat_map(|(name, value)| [name, value]) {
+        all.update((text.len() as u64).to_le_bytes());
+        all.update(text);
+    }
+    (!triggers.is_empty()).then(|| (TRIGGERS.to_owned(), hex(&all.finalize()[..8])))
 }
 
 /// Returns true if the service has variables that exist only in its environment file, which makes that file indispensable.

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 pub use self::check::DefinitionError;
 pub use self::environment::{
-    Secrets, environment_path, has_secrets, render_environment, with_secrets,
+    Secrets, environment_path, has_secrets, render_environment, trigger_variable, with_secrets,
 };
 pub use self::parse::{ParseError, parse};
 pub use self::render::{
@@ -66,6 +66,8 @@ pub struct Service {
     pub wants: Vec<String>,
     /// Maximum number of open files.
     pub open_files: Option<u64>,
+    /// True if the kernel kills the service last when memory runs out. Only systemd applies this field, and it is part of no stamp.
+    pub is_killed_last: bool,
     /// Restrictions on the service. Only systemd enforces this field and the next three.
     pub hardening: BTreeSet<Hardening>,
     /// Directories that stay writable in spite of [`Hardening::System`].
@@ -154,6 +156,7 @@ impl Service {
             after: Vec::new(),
             wants: Vec::new(),
             open_files: None,
+            is_killed_last: false,
             hardening: BTreeSet::new(),
             writable: Vec::new(),
             capabilities: None,

@@ -104,6 +104,7 @@ fn set(service: &mut Service, key: &str, value: &str) -> Option<()> {
         "KillSignal" => it.stop_signal = signal(value.strip_prefix("SIG")?)?,
         "TimeoutStopSec" => it.stop_timeout = time(value)?,
         "LimitNOFILE" => it.open_files = Some(value.parse().ok()?),
+        "OOMScoreAdjust" => it.is_killed_last = true,
         "StateDirectory" => it.state_directories = list(value),
         "RuntimeDirectory" => it.runtime_directories = list(value),
         "ReadWritePaths" => it.writable.push(words(value)?.pop()?),

@@ -112,6 +112,10 @@ pub(super) fn text(
     if let Some(number) = it.open_files {
         unit.set("LimitNOFILE", &number.to_string());
     }
+    if it.is_killed_last {
+        // The value of the kubelet. Pods have -997 or more, and -1000 would rule out a kill altogether.
+        unit.set("OOMScoreAdjust", "-999");
+    }
     if !is_released {
         // A core dump would contain the keys that were in memory.
         unit.set("LimitCORE", "0");

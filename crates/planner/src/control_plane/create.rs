@@ -56,7 +56,7 @@ pub(super) fn next(view: &View) -> Next<Step, Refusal> {
     if recovers && are_claimed && !bare.is_empty() {
         return Next::Act(Step::Recover { hosts: bare });
     }
-    if let Some(step) = prepare_hosts(&hosts, version) {
+    if let Some(step) = prepare_hosts(view, &hosts, version) {
         return Next::Act(step);
     }
     servers(view, &hosts, version)
@@ -76,7 +76,11 @@ fn prefix(view: &View) -> String {
 }
 
 /// Returns the next step that prepares hosts for their first start, both at creation and when nodes join.
-pub(super) fn prepare_hosts(hosts: &[(&Name, &Facts)], version: Version) -> Option<Step> {
+pub(super) fn prepare_hosts(
+    view: &View,
+    hosts: &[(&Name, &Facts)],
+    version: Version,
+) -> Option<Step> {
     let names_of = |is_it: &dyn Fn(&Facts) -> bool| -> Option<Vec<Name>> {
         let names: Vec<_> =
             hosts.iter().filter(|(_, it)| is_it(it)).map(|(name, _)| (*name).clone()).collect();
@@ -90,6 +94,9 @@ pub(super) fn prepare_hosts(hosts: &[(&Name, &Facts)], version: Version) -> Opti
     };
     if let Some(hosts) = names_of(&is_bare) {
         return Some(Step::IssueCertificates { hosts });
+    }
+    if let Some(hosts) = names_of(&|it| it.is_proxy_due(view.desired)) {
+        return Some(Step::UpdateProxy { hosts });
     }
     if let Some(hosts) = names_of(&|it| !it.installed.contains(&version)) {
         return Some(Step::InstallRelease { hosts, version });

@@ -14,6 +14,7 @@ use super::authentication::Jwt;
 use super::authorization::Authorizer;
 use super::cidr::Cidr;
 use super::keyring::Kms;
+use super::proxy::Route;
 use super::refusal::Refusal;
 use super::rotation::Generations;
 use super::secret_file::SecretFile;
@@ -106,6 +107,8 @@ pub struct Spec {
     /// The address at which clients reach the API.
     pub endpoint: Endpoint,
     pub etcd: Etcd,
+    /// The route from the API servers to etcd. A node takes the direct route as long as its proxy has not reached every member.
+    pub route: Route,
     /// The key prefix of all objects in etcd.
     pub etcd_prefix: Prefix,
     pub nodes: BTreeMap<Name, Placement>,
@@ -157,6 +160,8 @@ pub struct Spec {
     pub shutdown_delay: Duration,
     /// The address on which controller managers and schedulers serve metrics.
     pub metrics: Metrics,
+    /// Values whose change restarts all components.
+    pub restart_triggers: BTreeMap<String, String>,
     /// The age recipients of the recovery bundle. If empty, no bundle is kept.
     pub recipients: BTreeSet<Recipient>,
     /// Nodes whose machines are permanently gone.

@@ -6,6 +6,7 @@ use super::cidr::Cidr;
 use super::desired::{Audit, Desired, Encryption, TlsVersion};
 use super::keyring::AccountFiles;
 use super::layout::Layout;
+use super::proxy::{self, Route};
 use super::text::Word;
 use super::{account_issuers, admission, authentication};
 use crate::host::{Metrics, Placement};
@@ -82,7 +83,7 @@ fn api_server(desired: &Desired, placement: Placement, at: &Layout) -> Vec<Strin
         format!("--bind-address={}", placement.address),
         format!("--advertise-address={}", placement.address),
         format!("--secure-port={}", desired.port),
-        format!("--etcd-servers={}", etcd_servers(desired, placement)),
+        format!("--etcd-servers={}", etcd_servers(desired, placement, at)),
         format!("--etcd-prefix={}", desired.etcd_prefix),
         format!("--etcd-cafile={}", pki("etcd/ca.crt")),
         format!("--etcd-certfile={}", pki("apiserver-etcd-client.crt")),
@@ -149,8 +150,12 @@ fn api_server(desired: &Desired, placement: Placement, at: &Layout) -> Vec<Strin
     lines
 }
 
-/// Returns the etcd endpoints with the member on the same host first. The API server uses that member as long as it answers.
-fn etcd_servers(desired: &Desired, placement: Placement) -> String {
+/// Returns the proxy's socket, or all members. etcd's client spreads its requests over all members in the list. Their order matters only
+/// to the stamps of running API servers.
+fn etcd_servers(desired: &Desired, placement: Placement, at: &Layout) -> String {
+    if desired.route == Route::Proxy {
+        return proxy::endpoint(placement, at);
+    }
     let mut all: Vec<_> = desired.etcd.endpoints.iter().collect();
     all.sort_by_key(|it| it.address() != Some(placement.address));
     let all: Vec<_> = all.into_iter().map(super::text::EtcdEndpoint::as_str).collect();

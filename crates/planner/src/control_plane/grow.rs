@@ -18,7 +18,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if !hosts.is_empty() {
         return Some(Next::Act(Step::CleanUp { hosts }));
     }
-    if let Some(step) = prepare_hosts(&new, view.joining_version()) {
+    if let Some(step) = prepare_hosts(view, &new, view.joining_version()) {
         return Some(Next::Act(step));
     }
     let hosts = new.into_iter().map(|(name, _)| name.clone()).collect();

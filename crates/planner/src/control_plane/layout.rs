@@ -19,6 +19,9 @@ pub struct Layout {
 pub const API_SERVER_LEAVES: [&str; 4] =
     ["apiserver", "apiserver-kubelet-client", "front-proxy-client", "apiserver-etcd-client"];
 
+/// The name of the etcd proxy's settings file.
+pub const PROXY_SETTINGS: &str = "etcd-proxy.json";
+
 impl Layout {
     /// Returns the layout below `root`, which is empty for a whole machine. Fails if the resulting paths are not valid in a systemd
     /// unit.
@@ -35,6 +38,36 @@ impl Layout {
     /// Returns the unit's name without its suffix, such as `kube-apiserver-prod`.
     pub fn service(&self, component: Component) -> String {
         format!("{}-{}", component.program(), self.name)
+    }
+
+    /// Returns the name of the etcd proxy's unit without its suffix. Its directories below `/run` and `/var/lib` have the same name.
+    pub fn proxy(&self) -> String {
+        format!("kube-etcd-proxy-{}", self.name)
+    }
+
+    /// Returns the path of the copy of the agent that runs the etcd proxy.
+    pub fn proxy_program(&self) -> String {
+        format!("{}{}/etcd-proxy/ha-agent", self.root, self.binaries)
+    }
+
+    /// Returns the path of the etcd proxy's settings file.
+    pub fn proxy_settings(&self) -> String {
+        self.config(PROXY_SETTINGS)
+    }
+
+    /// Returns the directory with the etcd proxy's sockets.
+    pub fn proxy_sockets(&self) -> String {
+        format!("{}/run/{}", self.root, self.proxy())
+    }
+
+    /// Returns the directory in which the etcd proxy stores the members that etcd has reported.
+    pub fn proxy_state(&self) -> String {
+        format!("{}/var/lib/{}", self.root, self.proxy())
+    }
+
+    /// Returns the prefix of all paths, which is empty for a whole machine.
+    pub(super) fn root(&self) -> &str {
+        &self.root
     }
 
     /// Returns the layout with another directory for binaries.

@@ -1,4 +1,4 @@
-//! The etcd members that an API server uses. A change of the members restarts it only if too few of its members remain (ADR 0028).
+//! The etcd members of an API server that lacks the proxy. A change of the members restarts it only if too few of them remain (ADR 0028).
 
 use std::net::IpAddr;
 
@@ -17,14 +17,14 @@ pub fn is_sufficient(list: &[EtcdEndpoint], members: &[EtcdEndpoint], host: IpAd
     tolerated < usable.clone().count() || usable.any(|it| it.address() == Some(host))
 }
 
-/// Reads `--etcd-servers` from the arguments of an API server. Returns `None` if the flag is missing or malformed.
+/// Reads `--etcd-servers` from the arguments of an API server. Returns `None` if the flag is missing or lists no members.
 pub fn etcd_servers(arguments: &[String]) -> Option<Vec<EtcdEndpoint>> {
     let list = arguments.iter().find_map(|it| it.strip_prefix("--etcd-servers="))?;
     list.split(',').map(|it| it.parse().ok()).collect()
 }
 
 impl Desired {
-    /// Returns this spec with other etcd members. It renders the unit of an API server that was started with `list`.
+    /// Returns this spec with other etcd members.
     #[must_use]
     pub fn with_members(&self, list: &[EtcdEndpoint]) -> Self {
         self.edited(|spec| spec.etcd.endpoints = list.to_vec())

@@ -16,7 +16,8 @@
 //! - [`Data`] comes from etcd itself, by a linearizable read of one key below the prefix. It matters only before the first start.
 //! - `failed` contains only the nodes that this run has rolled back.
 //! - The facts include the host's journal: whether an API server start was requested, and which version ran before.
-//! - The running settings of an API server count as current whatever its list of etcd members is. The settings on disk include the list.
+//! - The running settings of an API server count as current whatever its list of etcd members is, and even if it lacks the proxy. The
+//!   settings on disk include the list, and the proxy once that has reached every member.
 //! - `balanced` does not change during a run.
 //! - `recovery` identifies the keys of a recovery bundle that was decrypted and belongs to this control plane.
 //!
@@ -25,6 +26,8 @@
 //! and [`Step::Destroy`] both. A step with several hosts runs on all of them concurrently. If it is interrupted, the planner returns it
 //! again for the remaining hosts. A dry run of the API server also compares new OIDC issuers with their discovery documents.
 //!
+//! A step that stops a leading controller frees its lease. Before a step stops an API server, the leaders move away from its node.
+//!
 //! | step | guarantee |
 //! |---|---|
 //! | `TakeOwnership` | The record, with the ID and marked as unfinished, is on disk before any other file. |
@@ -32,6 +35,7 @@
 //! | `IssueCertificates` | Runs the certificate planner for each CA until it is done with these hosts. The etcd CA is never generated. The service account key and the encryption key are copied from a host that was started, otherwise from any host that has them, and are generated only if no host has them. Each file belongs to the user of the component that reads it. Nothing restarts. |
 //! | `Reset` | Like `CleanUp`, but regardless of the journal, and remaining keys are renamed to `*.aside-*`. |
 //! | `Recover` | The CAs, the service account key and the encryption key are on disk as the bundle has them. |
+//! | `UpdateProxy` | The etcd proxy runs with the desired members, or is removed if nothing needs it. A proxy that answers is not restarted. |
 //! | `InstallRelease` | The binaries are installed next to the existing ones, with verified digests. They are not run. |
 //! | `Prepare` | Users, directories, files and units exist. The settings have passed a dry run. |
 //! | `Begin`, `Join` | The journal records the start, and then the API server is started. The step does not wait for readiness. |
@@ -80,6 +84,7 @@ mod observed;
 pub(crate) mod oidc_flags;
 mod options;
 mod predict;
+mod proxy;
 mod ranges;
 mod recover;
 mod redundancy;
@@ -129,7 +134,7 @@ pub use self::files::{ConfigFile, EncryptionKey, files};
 pub(crate) use self::flags::DEFAULT_PLUGINS;
 pub use self::flags::{SIGNER_FILES, flags};
 pub use self::keyring::{AccountKey, Keyring, Kms, NamedKey};
-pub use self::layout::{API_SERVER_LEAVES, Layout};
+pub use self::layout::{API_SERVER_LEAVES, Layout, PROXY_SETTINGS};
 pub use self::members::{etcd_servers, is_sufficient};
 pub use self::next::next;
 pub use self::observed::{
@@ -138,6 +143,7 @@ pub use self::observed::{
 };
 pub use self::options::{LockedGate, OptionKind, UnknownOption, check_gate_value, check_option};
 pub use self::predict::predict;
+pub use self::proxy::{ProxyState, Route, proxy_service};
 pub use self::redundancy::{Postponed, may_take_down, postponed};
 pub use self::refusal::{Refusal, Subject};
 pub use self::restart_reasons::{changed_settings, describe_steps, renders_same};

@@ -126,6 +126,8 @@ const MACHINE: &Words<Machine> = &[
     ("started with members a b c", |it| it.set_members("a b c")),
     ("started with members x y z", |it| it.set_members("x y z")),
     ("started with former members", |it| it.set_members("z")),
+    ("a current proxy", |it| it.facts.proxy = ProxyState::Current),
+    ("an outdated proxy", |it| it.facts.proxy = ProxyState::Outdated),
     ("listening at the address of x", |it| it.facts.socket = Some(socket("x"))),
     ("listening at the address of y", |it| it.facts.socket = Some(socket("y"))),
     ("listening at the address of z", |it| it.facts.socket = Some(socket("z"))),
@@ -269,6 +271,7 @@ impl Case for KubernetesCase {
                 }
                 Some(("members", it)) => spec.etcd.endpoints = members(it),
                 Some(("encryption", "key 2")) => spec.rotations.encryption_key = 2,
+                Some(("etcd", "proxy")) => spec.route = Route::Proxy,
                 Some(("lost", it)) => {
                     spec.lost_hosts.insert(it.parse().unwrap());
                 }
@@ -280,7 +283,7 @@ impl Case for KubernetesCase {
                 None if item == "purged" => spec.on_destroy = OnDestroy::Purge,
                 _ => {
                     return Err(format!(
-                        "{item:?} is none of Kubernetes, members, encryption key 2, lost, recipients, protected, destroyed, purged"
+                        "{item:?} is none of Kubernetes, members, encryption key 2, etcd proxy, lost, recipients, protected, destroyed, purged"
                     ));
                 }
             }

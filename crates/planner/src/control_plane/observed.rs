@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::arguments::Component;
+use super::proxy::ProxyState;
 use super::rotation::Rotation;
 use super::text::EtcdEndpoint;
 use super::version::Version;
@@ -78,8 +79,11 @@ pub struct Facts {
     pub installed: BTreeSet<Version>,
     /// The components, in the order of [`Component::ALL`].
     pub parts: [Part; 3],
-    /// The etcd members that the running API server was started with. `None` if it has the desired members, or does not run.
+    /// The etcd members that the running API server was started with. `None` if it has the desired members, uses the proxy, or does
+    /// not run.
     pub etcd_servers: Option<Vec<EtcdEndpoint>>,
+    /// The state of the etcd proxy.
+    pub proxy: ProxyState,
     /// The socket on which the running API server listens. For a desired node, `None` stands for its desired socket.
     pub socket: Option<SocketAddr>,
     /// The version to roll back to. It is kept until the newly deployed version and settings have become ready.
@@ -226,6 +230,7 @@ impl Facts {
             installed: BTreeSet::new(),
             parts: [Part::ABSENT; 3],
             etcd_servers: None,
+            proxy: ProxyState::Absent,
             socket: None,
             previous: None,
             certificates: Certificates::Missing,

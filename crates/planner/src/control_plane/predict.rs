@@ -6,6 +6,7 @@ use super::next::all_hosts;
 use super::observed::{
     Data, Facts, KeysId, Leader, Leaders, Node, Observed, Part, Settings, StoredBundle,
 };
+use super::proxy::ProxyState;
 use super::rotation::{Phase, Rotation};
 use super::steps::Step;
 use super::version::Version;
@@ -33,6 +34,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
                 it.keys.get_or_insert_with(|| keys.clone());
             });
         }
+        Step::UpdateProxy { hosts } => on(observed, hosts, |it| it.proxy = ProxyState::Current),
         Step::InstallRelease { hosts, version } => on(observed, hosts, |it| {
             it.installed.insert(*version);
         }),
@@ -124,6 +126,7 @@ fn clean(facts: &mut Facts) {
     facts.is_begun = false;
     facts.previous = None;
     facts.parts = [Part::ABSENT; 3];
+    facts.proxy = ProxyState::Absent;
     (facts.etcd_servers, facts.socket) = (None, None);
     facts.certificates = Certificates::Missing;
     facts.bundle = StoredBundle::Absent;

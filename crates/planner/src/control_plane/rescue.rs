@@ -24,6 +24,11 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if !refused.is_empty() {
         return Some(Next::Act(Step::IssueCertificates { hosts: refused }));
     }
+    // An API server needs its proxy to become ready, and the proxy may know none of the members after a restore.
+    let hosts = view.names_of(|it| takes_part(it) && it.is_proxy_due(view.desired));
+    if !hosts.is_empty() {
+        return Some(Next::Act(Step::UpdateProxy { hosts }));
+    }
     // A barred rollback must not keep a new node from joining, because that node may lift the bar.
     let can_heal = |name: &Name, it: &Facts| {
         takes_part(it) && it.serves() && !is_rollback_barred(view, name, it)

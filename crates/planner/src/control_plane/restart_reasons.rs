@@ -72,6 +72,9 @@ const SETTINGS: &[(&str, CopySetting)] = &[
     }),
     ("`shutdown_delay` changed", |to, from| to.shutdown_delay = from.shutdown_delay),
     ("`metrics` changed", |to, from| to.metrics = from.metrics),
+    ("`restart_triggers` changed", |to, from| {
+        to.restart_triggers.clone_from(&from.restart_triggers);
+    }),
 ];
 
 /// Returns true if two pairs of spec and node render the same unit and files for a component, apart from the version.

@@ -22,6 +22,8 @@ pub enum Step {
     Recover { hosts: Vec<Name> },
     /// Generates or copies keys, and issues or renews certificates.
     IssueCertificates { hosts: Vec<Name> },
+    /// Sets up, updates or removes the proxy between the API server and etcd.
+    UpdateProxy { hosts: Vec<Name> },
     /// Installs the binaries of a version next to the existing ones.
     InstallRelease { hosts: Vec<Name>, version: Version },
     /// Writes files and units without starting anything.
@@ -68,6 +70,7 @@ impl crate::Step for Step {
             Self::TakeOwnership { .. }
             | Self::CleanUp { .. }
             | Self::IssueCertificates { .. }
+            | Self::UpdateProxy { .. }
             | Self::InstallRelease { .. }
             | Self::Prepare { .. }
             | Self::BindAdmins { .. }
@@ -97,6 +100,7 @@ impl crate::Step for Step {
             | Self::Reset { hosts }
             | Self::Recover { hosts }
             | Self::IssueCertificates { hosts }
+            | Self::UpdateProxy { hosts }
             | Self::InstallRelease { hosts, .. }
             | Self::Prepare { hosts, .. }
             | Self::Begin { hosts }
@@ -145,6 +149,7 @@ impl fmt::Display for Step {
             Self::IssueCertificates { hosts } => {
                 write!(f, "issue or renew the keys and certificates on {}", List(hosts))
             }
+            Self::UpdateProxy { hosts } => write!(f, "configure the etcd proxy on {}", List(hosts)),
             Self::InstallRelease { hosts, version } => {
                 write!(f, "install Kubernetes {version} on {}", List(hosts))
             }

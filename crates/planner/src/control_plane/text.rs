@@ -129,7 +129,12 @@ impl UrlPath {
 impl EtcdEndpoint {
     /// Returns the member's IP address.
     pub fn address(&self) -> Option<IpAddr> {
-        Some(self.0.strip_prefix("https://")?.parse::<SocketAddr>().ok()?.ip())
+        Some(self.socket()?.ip())
+    }
+
+    /// Returns the member's IP address and port.
+    pub fn socket(&self) -> Option<SocketAddr> {
+        self.0.strip_prefix("https://")?.parse().ok()
     }
 }
 

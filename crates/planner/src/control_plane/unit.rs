@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use formats::service::{Hardening, Service};
+use formats::service::{Hardening, Service, trigger_variable};
 
 use super::arguments::Component;
 use super::desired::Desired;
 use super::flags::flags;
 use super::layout::Layout;
+use super::proxy::Route;
 use super::version::Version;
 use crate::host::Placement;
 
@@ -35,6 +36,7 @@ pub fn service(
     let environment = desired.extras(component).environment.iter();
     it.environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     it.environment.extend(desired.extras(component).secrets.variable());
+    it.environment.extend(trigger_variable(&desired.restart_triggers));
     if 0 < desired.etcd.generation {
         it.environment.insert(GENERATION.to_owned(), desired.etcd.generation.to_string());
     }
@@ -44,13 +46,22 @@ pub fn service(
         Component::ApiServer => desired.shutdown_delay + REST_OF_STOP,
         Component::ControllerManager | Component::Scheduler => STOP,
     };
+    let uses_proxy = component == Component::ApiServer && desired.route == Route::Proxy;
     if placement.is_local {
+        // The path of the proxy's socket is relative to this directory.
+        it.working_directory =
+            uses_proxy.then(|| format!("/{}", at.root().trim_start_matches('/')));
         return it;
     }
     let user = component.program().to_owned();
     (it.user, it.group) = (Some(user.clone()), Some(user));
     let network = || vec!["network-online.target".to_owned()];
     (it.after, it.wants) = (network(), network());
+    if uses_proxy {
+        // The order also keeps the proxy running while the API server stops at a shutdown.
+        it.after.push(format!("{}.service", at.proxy()));
+        it.wants.clone_from(&it.after);
+    }
     it.hardening = Hardening::ALL.iter().copied().collect();
     it.capabilities = Some(Vec::new());
     if component == Component::ApiServer {

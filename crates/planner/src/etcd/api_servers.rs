@@ -1,4 +1,4 @@
-//! Protection of API servers that would lose the last member in their `--etcd-servers` (ADR 0028).
+//! Protection of API servers that would lose the last member that they or their proxies know (ADR 0028).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,11 +19,15 @@ pub struct ControlPlane {
     pub name: String,
     /// The number of its nodes, reachable or not.
     pub nodes: usize,
-    /// The API servers that serve, by node.
+    /// The API servers that serve without a proxy, by node.
     pub api_servers: BTreeMap<String, ApiServer>,
+    /// The number of API servers that serve through a proxy and that the load balancers know.
+    pub known_with_proxy: usize,
+    /// The members that pass the checks of each proxy that an API server uses now or after its next start, by node.
+    pub proxies: BTreeMap<String, Vec<SocketAddr>>,
 }
 
-/// An API server that serves.
+/// An API server that serves without a proxy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiServer {
     /// True if the load balancers know the API server.
@@ -51,6 +55,9 @@ pub(super) fn protect(observed: &Observed, step: &Step) -> PhaseResult {
     let mut staying = others.clone();
     staying.retain(|it| observed.hosts.values().any(|host| holds(host, it)));
 
+    if let Some(refusal) = proxy_behind(observed, step, member, &staying) {
+        return Some(Next::Refuse(refusal));
+    }
     let mut refusal = None;
     for plane in &observed.control_planes {
         for (node, server) in &plane.api_servers {
@@ -63,7 +70,7 @@ pub(super) fn protect(observed: &Observed, step: &Step) -> PhaseResult {
             let is_removal = matches!(step, Step::RemoveMember { .. });
             // The restart of an only API server is a longer outage than the restart of its member.
             let is_useful = has_current_unit && (is_removal || 1 < plane.nodes);
-            if is_useful && may_take_down(plane.nodes, known.count()) {
+            if is_useful && may_take_down(plane.nodes, known.count() + plane.known_with_proxy) {
                 let id = plane.id.clone();
                 return Some(Next::Act(Step::RestartApiServer { id, control_plane, node, label }));
             }
@@ -78,6 +85,25 @@ pub(super) fn protect(observed: &Observed, step: &Step) -> PhaseResult {
         }
     }
     refusal.map(Next::Refuse)
+}
+
+/// Refuses to remove or move a member that a proxy can use, as long as that proxy can use no member that stays. A proxy learns of a new
+/// member within seconds.
+fn proxy_behind(
+    observed: &Observed,
+    step: &Step,
+    member: &Member,
+    staying: &[&Member],
+) -> Option<Refusal> {
+    if matches!(step, Step::Reconfigure { .. }) || staying.is_empty() {
+        return None;
+    }
+    observed.control_planes.iter().find_map(|plane| {
+        let is_behind = |it: &[SocketAddr]| has_any(it, &[member]) && !has_any(it, staying);
+        let (node, _) = plane.proxies.iter().find(|(_, it)| is_behind(it))?;
+        let (label, control_plane, node) = (member.label(), plane.name.clone(), node.clone());
+        Some(Refusal::StrandsProxy { label, control_plane, node })
+    })
 }
 
 /// Returns the serving voter that the step removes, restarts or cuts off from its peers.
@@ -137,7 +163,8 @@ mod tests {
             (node.to_string(), ApiServer { is_known: !text.starts_with('?'), running, in_unit })
         };
         let api_servers = servers.split(' ').zip('x'..='z').map(server).collect();
-        ControlPlane { id: "1".to_owned(), name: "prod".to_owned(), nodes, api_servers }
+        let (id, name) = ("1".to_owned(), "prod".to_owned());
+        ControlPlane { id, name, nodes, api_servers, known_with_proxy: 0, proxies: BTreeMap::new() }
     }
 
     fn decision(version: &str, have: &str, nodes: usize, servers: &str) -> String {
@@ -175,6 +202,38 @@ mod tests {
             let found = decision("3.6.14", FOUR, nodes, servers);
             assert!(found.contains(expected), "{servers}: {found}");
         }
+    }
+
+    #[test]
+    fn removes_member_only_when_each_proxy_has_one_that_stays() {
+        let desired = want("a b c", "3.6");
+        for (passing, expected) in [
+            ("cd", "remove d from the cluster"),
+            ("", "remove d from the cluster"),
+            ("d", "the etcd proxy of prod on y can use"),
+            ("de", "the etcd proxy of prod on y can use"),
+        ] {
+            let proxies =
+                [("x", "abcd"), ("y", passing)].map(|it| (it.0.to_owned(), endpoints(it.1)));
+            let mut observed = observe(&desired, FIVE).unwrap();
+            observed.control_planes =
+                vec![ControlPlane { proxies: proxies.into(), ..control_plane(3, "abc/abc") }];
+            let found = match next(&desired, &observed) {
+                Next::Act(step) => step.to_string(),
+                Next::Refuse(refusal) => refusal.to_string(),
+                other => panic!("{other:?}"),
+            };
+            assert!(found.contains(expected), "{passing}: {found}");
+        }
+    }
+
+    #[test]
+    fn counts_api_servers_with_proxy_for_restart_of_another() {
+        let desired = want("a b c", "3.6");
+        let mut observed = observe(&desired, FOUR).unwrap();
+        observed.control_planes =
+            vec![ControlPlane { known_with_proxy: 2, ..control_plane(3, "d/abcd") }];
+        assert!(matches!(next(&desired, &observed), Next::Act(Step::RestartApiServer { .. })));
     }
 
     #[test]

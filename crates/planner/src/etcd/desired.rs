@@ -74,6 +74,8 @@ pub struct Spec {
     pub environment: Environment,
     /// Extra environment variables whose values are secret and are not stored.
     pub secrets: Secrets,
+    /// Values whose change restarts the members.
+    pub restart_triggers: BTreeMap<String, String>,
     /// Members whose machines are gone permanently.
     pub lost_hosts: BTreeSet<Name>,
     /// True if the cluster must not be destroyed.

@@ -36,6 +36,7 @@ pub(super) fn spec(names: &str, version: &str) -> Spec {
         defragmentation: None,
         arguments: Arguments::default(),
         environment: Environment::default(),
+        restart_triggers: BTreeMap::new(),
         secrets: formats::service::Secrets::default(),
         lost_hosts: BTreeSet::new(),
         is_protected: false,

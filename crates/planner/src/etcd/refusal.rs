@@ -276,6 +276,18 @@ pub enum Refusal {
         /// True if a restart would give the API server a member that stays.
         has_current_unit: bool,
     },
+    /// A removal would leave the proxy of an API server without a member that it can use.
+    #[error(
+        "the etcd proxy of {control_plane} on {node} can use {label}, but none of the members that stay: `journalctl -u kube-etcd-proxy-{control_plane}` on {node} shows why. Allow connections from {node} to the client port of the other members, and apply again"
+    )]
+    StrandsProxy {
+        /// The member.
+        label: String,
+        /// The name of the control plane.
+        control_plane: String,
+        /// The node of the proxy.
+        node: String,
+    },
     /// A member is serving, but from a different machine than its key refers to.
     #[error(
         "the member {0} is healthy, but its `host` leads to a machine without its data: check which machine answers at that address. If an interrupted apply moved the member to another machine, apply that configuration again first"

@@ -15,6 +15,7 @@ impl Refusal {
             | Self::AllUnreachable(_)
             | Self::AddressesGone(_)
             | Self::StrandsApiServer { .. }
+            | Self::StrandsProxy { .. }
             | Self::UnmanagedVoter(_) => Subject::Members,
             Self::OneOfTwoMoves(name)
             | Self::OtherAddressFirst { name, .. }

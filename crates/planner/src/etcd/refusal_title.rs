@@ -55,7 +55,9 @@ impl Refusal {
             Self::NothingInCommon => "All etcd members would be replaced at once",
             Self::QuorumLost { .. } => "Too few etcd members are healthy",
             Self::WouldLoseQuorum { .. } => "The etcd cluster would lose its quorum",
-            Self::StrandsApiServer { .. } => "An API server would lose its last etcd member",
+            Self::StrandsApiServer { .. } | Self::StrandsProxy { .. } => {
+                "An API server would lose its last etcd member"
+            }
             Self::WrongMachine(_) => "An etcd member runs on an unexpected machine",
             Self::HalfRestored(_) => "An etcd restore is unfinished",
             Self::Unhealthy(_) => "Unhealthy etcd members block the change",

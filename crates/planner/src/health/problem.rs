@@ -77,6 +77,11 @@ pub enum Fault {
     LoopbackExpires(u64),
     /// The process still runs this program or library, which an update has replaced.
     RestartPending(String),
+    /// An API server connects to all members of etcd, so the failure of any member affects it.
+    LacksProxy {
+        /// True if the API server uses the proxy after its next start.
+        is_in_unit: bool,
+    },
     /// A kernel setting of a node does not have the value that pods need, or will lose it.
     Sysctl(Overridden),
 }
@@ -140,6 +145,7 @@ impl Fault {
                 | Self::DiskNearlyFull { .. }
                 | Self::LoopbackExpires(_)
                 | Self::RestartPending(_)
+                | Self::LacksProxy { .. }
                 | Self::Sysctl(Overridden { stops_traffic: false, .. })
         )
     }
@@ -165,6 +171,8 @@ impl Fault {
             Self::DiskNearlyFull { .. } => "is running out of disk space",
             Self::LoopbackExpires(_) => "needs a restart before its loopback certificate expires",
             Self::RestartPending(_) => "needs a restart to use updated packages",
+            Self::LacksProxy { is_in_unit: true } => "needs a restart to use the etcd proxy",
+            Self::LacksProxy { is_in_unit: false } => "does not use the etcd proxy",
             Self::Sysctl(it) if it.stops_traffic => {
                 return format!("cannot route pod traffic without {}", it.needed);
             }
@@ -208,6 +216,12 @@ impl Fault {
             Self::RestartPending(_) => {
                 format!("Run `systemctl restart {service}` on one host at a time, or a round of `ha_maintenance`. Clients of the restarted host have to connect again.")
             }
+            Self::LacksProxy { is_in_unit: true } => {
+                "Change `restart_triggers` of the control plane, and apply. That restarts one node at a time.".to_owned()
+            }
+            Self::LacksProxy { is_in_unit: false } => {
+                "Apply the etcd cluster and the control plane while every member runs. The proxy cannot be used with `--egress-selector-config-file`, or if the name constraints of etcd's CA forbid the DNS name `etcd-member`.".to_owned()
+            }
             Self::Sysctl(it) => it.advice(),
         })
     }
@@ -223,6 +237,7 @@ impl Fault {
             Self::DiskNearlyFull { path, percent } => format!("{percent} % used at {path}"),
             Self::LoopbackExpires(days) => format!("running for {days} of {LOOPBACK_DAYS} days"),
             Self::RestartPending(path) => format!("{path} was replaced"),
+            Self::LacksProxy { .. } => "the failure of any etcd member disrupts it".to_owned(),
             Self::Sysctl(it) => it.measurement(),
             _ => return None,
         })

@@ -130,6 +130,7 @@ pub(super) fn services(desired: &Desired, files: &Files) -> [Service; 2] {
     if !files.is_local() {
         it.after = vec!["network-online.target".to_owned()];
         it.wants.clone_from(&it.after);
+        (it.is_killed_last, checker.is_killed_last) = (true, true);
         it.hardening =
             [Hardening::Privileges, Hardening::System, Hardening::Home, Hardening::Temporary]
                 .into();

@@ -204,6 +204,7 @@ fn haproxy(desired: &Desired, files: &Files) -> Service {
     if !files.is_local {
         it.after = vec!["network-online.target".to_owned()];
         it.wants.clone_from(&it.after);
+        it.is_killed_last = true;
         it.hardening =
             [Hardening::Privileges, Hardening::System, Hardening::Home, Hardening::Temporary]
                 .into();
@@ -251,6 +252,7 @@ pub fn keepalived(
     let proxy = proxy_unit(desired.engine, &files.name);
     it.after = ["network-online.target", &format!("{proxy}.service")].map(str::to_owned).to_vec();
     it.wants = vec!["network-online.target".to_owned()];
+    it.is_killed_last = true;
     it.hardening = Hardening::ALL.iter().copied().collect();
     // Needed to set and announce addresses, and to run and kill the probe as another user.
     let capabilities = ["CAP_NET_ADMIN", "CAP_NET_RAW", "CAP_SETUID", "CAP_SETGID", "CAP_KILL"];

@@ -103,6 +103,12 @@ pub fn check(signer: &Signer, profiles: &[Profile]) -> Result<(), Unusable> {
     Ok(())
 }
 
+/// Returns true if the name constraints of all these CAs permit a DNS name.
+pub fn permits(cas: &[Certificate], name: &str) -> bool {
+    let names = BTreeSet::from([name.to_owned()]);
+    cas.iter().all(|it| forbidden_name(it, &names, &BTreeSet::new()).is_none())
+}
+
 /// Finds a flaw that does not depend on the certificate to sign. `depth` is the number of CAs below this one.
 fn flaw(ca: &Certificate, depth: u32) -> Option<Flaw> {
     let (_, x509) = parse_x509_certificate(&ca.der).ok()?;

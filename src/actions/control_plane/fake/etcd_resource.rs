@@ -22,8 +22,9 @@ impl Machines {
         let found = observe_api_server(&host, "prod", cluster).await.unwrap();
         lease.release().await;
         found.map(|it| {
-            let (serves, is_known) = (it.serves, it.is_known);
-            format!("serves {serves}, known {is_known}, {:?}, unit {:?}", it.running, it.in_unit)
+            let (serves, is_known, running) =
+                (it.serves, it.is_known, it.running.unwrap_or_default());
+            format!("serves {serves}, known {is_known}, {running:?}, unit {:?}", it.in_unit)
         })
     }
 

@@ -9,21 +9,23 @@ mod leases;
 mod objects;
 mod process;
 mod programs;
+mod proxy;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use clients::etcd::fake as member;
-use clients::kubernetes::fake::{identity, self_signed_identity, serve};
+use clients::kubernetes::fake::{Received, identity, self_signed_identity, serve_requests};
 use host::messages::Subject;
 use planner::control_plane::Component;
 use testkit::hosts::FakeHost;
-use tokio::io::DuplexStream;
+use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio::time::Instant;
 use tonic::Status;
 
 pub(crate) use self::objects::Objects;
 pub(crate) use self::programs::Programs;
+pub(crate) use self::proxy::PROXY;
 use crate::actions::etcd;
 use crate::actions::machines::{self, Hosts, SimulatedPrograms};
 
@@ -130,7 +132,12 @@ pub(crate) fn connect<P: SimulatedPrograms + AsMut<Programs>>(
     at: &str,
     address: &str,
 ) -> Option<DuplexStream> {
-    let (near, far) = tokio::io::duplex(PIPE);
+    let (near, mut far) = tokio::io::duplex(PIPE);
+    if address == proxy::STATUS {
+        let status = serde_json::to_vec(&machines.programs().as_mut().proxy_status(at)?).ok()?;
+        tokio::spawn(async move { far.write_all(&status).await });
+        return Some(near);
+    }
     let read = |path: &str| machines.host(at).file(path).unwrap_or_default();
     let address: SocketAddr = address.parse().ok()?;
     let mut all = machines.programs();
@@ -145,11 +152,11 @@ pub(crate) fn connect<P: SimulatedPrograms + AsMut<Programs>>(
     };
     drop(all);
     let (machines, at) = (Arc::downgrade(machines), at.to_owned());
-    let answer = move |path: &str| match machines.upgrade() {
-        Some(machines) => machines.programs().as_mut().answer(&at, component, path),
-        None => (503, String::new()),
+    let answer = move |request: &Received| match machines.upgrade() {
+        Some(machines) => Some(machines.programs().as_mut().answer(&at, component, request)),
+        None => Some((503, String::new())),
     };
-    tokio::spawn(serve(far, identity, Box::new(answer)));
+    tokio::spawn(serve_requests(far, identity, Box::new(answer)));
     Some(near)
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use clients::kubernetes::fake::lease;
+use clients::kubernetes::fake::{Received, lease};
 use planner::control_plane::Component;
 use testkit::hosts::FakeHost;
 use tokio::time::Instant;
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::ETCD;
 use super::leases::Lease;
 use super::process::Process;
+use super::proxy::Proxy;
 use crate::actions::machines::Hosts;
 
 /// The time from the start of an API server until it is ready. Longer than one observation waits.
@@ -38,6 +39,12 @@ pub(crate) struct Programs {
     pub(super) stored_secrets: BTreeMap<String, String>,
     /// Hosts whose API servers cannot use etcd.
     pub(crate) cut_off: BTreeSet<String>,
+    /// The etcd proxies, by host.
+    pub(crate) proxies: BTreeMap<String, Proxy>,
+    /// True if the members' certificates lack the name that proxies verify, as those of an earlier provider version do.
+    pub(crate) lacks_server_name: bool,
+    /// The number of leases that have expired because their holder was gone.
+    pub(crate) expired_leases: usize,
     /// Makes servers ready and leases expire immediately, which saves most observations of an apply.
     pub(crate) skips_delays: bool,
     leases: [Lease; 2],
@@ -90,6 +97,7 @@ impl Programs {
     pub(super) fn catch_up(&mut self, hosts: &Hosts, now: Instant) {
         // Record the servers that were ready until now, before applying any stop or restart.
         self.establish(now);
+        self.follow_proxies(hosts);
         for (at, host) in hosts.iter().filter(|(at, _)| *at != ETCD) {
             for component in Component::ALL.iter().copied() {
                 self.follow(hosts, (at, host), component, now);
@@ -210,13 +218,19 @@ impl Programs {
                 .collect();
             // A scheduler releases its lease when it exits. A controller manager does not.
             let is_released = component == Component::Scheduler || self.skips_delays;
-            self.leases[number].catch_up(&able, is_released, now);
+            self.expired_leases +=
+                usize::from(self.leases[number].catch_up(&able, is_released, now));
         }
     }
 
     /// Returns true if the API server of a host is ready.
     pub(crate) fn is_ready(&self, at: &str, now: Instant) -> bool {
-        self.has_started(at, now) && !self.cut_off.contains(at) && self.can_decrypt(at)
+        let lacks_proxy = self.flag(at, Component::ApiServer, "etcd-servers").starts_with("unixs:")
+            && !self.proxies.get(at).is_some_and(Proxy::runs);
+        self.has_started(at, now)
+            && !self.cut_off.contains(at)
+            && !lacks_proxy
+            && self.can_decrypt(at)
     }
 
     fn has_started(&self, at: &str, now: Instant) -> bool {
@@ -249,7 +263,20 @@ impl Programs {
     }
 
     /// Returns the HTTP status and body with which a component answers a request.
-    pub(super) fn answer(&mut self, at: &str, component: Component, path: &str) -> (u16, String) {
+    pub(super) fn answer(
+        &mut self,
+        at: &str,
+        component: Component,
+        request: &Received,
+    ) -> (u16, String) {
+        let path = request.path.as_str();
+        let lease_index = |it: Component| usize::from(it == Component::Scheduler);
+        if component != Component::ApiServer && path == "/metrics" {
+            let own =
+                self.running.get(&(at.to_owned(), component)).map(|it| (at.to_owned(), it.number));
+            let leads = u8::from(self.leases[lease_index(component)].holder == own);
+            return (200, format!("leader_election_master_status{{name=\"{component}\"}} {leads}"));
+        }
         let is_ready = self.is_ready(at, Instant::now());
         let health = if is_ready { (200, "ok".to_owned()) } else { (500, "no".to_owned()) };
         if component != Component::ApiServer || path == "/readyz" {
@@ -276,13 +303,17 @@ impl Programs {
         if path.contains("/clusterrolebindings/") {
             return (if self.has_admins { 200 } else { 404 }, "{}".to_owned());
         }
-        let leases = [Component::ControllerManager, Component::Scheduler].into_iter();
-        let lease_of = |it: (Component, &Lease)| match &it.1.holder {
-            Some((host, number)) => (200, lease(&format!("{host}_{number}"))),
-            None => (404, "{}".to_owned()),
-        };
-        let mut leases = leases.zip(&self.leases);
-        let asked = leases.find(|(it, _)| path.ends_with(&format!("/leases/{}", it.program())));
-        asked.map_or((404, "{}".to_owned()), lease_of)
+        let mut all = [Component::ControllerManager, Component::Scheduler].into_iter();
+        let asked = all.find(|it| path.ends_with(&format!("/leases/{}", it.program())));
+        let held = asked.and_then(|it| Some((it, self.leases[lease_index(it)].holder.clone()?)));
+        let Some((component, (host, number))) = held else { return (404, "{}".to_owned()) };
+        if request.method == "PATCH" {
+            if self.running.get(&(host.clone(), component)).is_some_and(|it| it.number == number) {
+                self.violations
+                    .push(format!("the lease of the running {component} on {host} is cleared"));
+            }
+            self.leases[lease_index(component)] = Lease::default();
+        }
+        (200, lease(&format!("{host}_{number}")))
     }
 }

@@ -11,7 +11,8 @@ use planner::etcd::{ClusterId, MemberId, Name, PeerUrl, Token};
 
 use super::super::HostObservation;
 use super::super::host_state::{Restoring, first_ids};
-use super::super::layout::{Initial, USER};
+use super::super::initial::Initial;
+use super::super::layout::USER;
 use super::Restore;
 use crate::actions::control_plane::offer_adoption;
 use crate::actions::{former_key, is_former, random_id};

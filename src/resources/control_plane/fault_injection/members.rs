@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
+use planner::control_plane::Route;
+
 use super::*;
+use crate::actions::control_plane::fake::PROXY;
 
 const UNIT: &str = "kube-apiserver-prod.service";
 const JOURNAL: &str = "control_plane-prod.notes";
@@ -22,10 +25,19 @@ pub(super) fn with_members(nodes: &str, members: &[u8]) -> Json {
     spec(nodes, &json!({"etcd": etcd}))
 }
 
-/// Creates nodes whose API servers run with these members.
+/// Creates nodes whose API servers run with these members, and without the proxy.
 pub(super) async fn created(nodes: &str, members: &[u8]) -> (Arc<Machines>, Terraform) {
+    created_with(nodes, members, Route::Direct).await
+}
+
+pub(super) async fn created_with(
+    nodes: &str,
+    members: &[u8],
+    route: Route,
+) -> (Arc<Machines>, Terraform) {
     let machines = Machines::with_etcd(&[&HOSTS[..], &ETCD_HOSTS[1..]].concat());
     machines.programs().skips_delays = true;
+    machines.programs().lacks_server_name = route == Route::Direct;
     let mut engine = new_engine();
     for config in [plain(nodes), with_members(nodes, members)] {
         engine.apply(&machines, Some(&config)).await.unwrap();
@@ -58,7 +70,7 @@ pub(super) fn planned_steps(engine: &Terraform) -> String {
     format!("{:?}", engine.stored.as_ref().unwrap().state.get("planned_steps"))
 }
 
-fn reboot(machines: &Machines, at: &str) {
+pub(super) fn reboot(machines: &Machines, at: &str) {
     machines.host(at).crash(UNIT);
     machines.host(at).start(UNIT);
     machines.forgive();
@@ -134,7 +146,7 @@ async fn restarts_only_nodes_that_restore_has_not_stopped() {
     }
     machines.forgive();
     let started = processes();
-    let mut kubernetes = before[0].iter().filter(|it| it.0.starts_with("kube-"));
+    let mut kubernetes = before[0].iter().filter(|it| it.0.starts_with("kube-") && it.0 != PROXY);
     assert!(kubernetes.all(|it| !started[0].contains(it)) && started[2] == before[2]);
 
     let mut config = with_members("a1 b2 c3", &[1, 2, 3]);

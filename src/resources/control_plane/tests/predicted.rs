@@ -15,6 +15,7 @@ async fn steps(prior: Option<Json>, edit: Json) -> Vec<String> {
 async fn predicts_create() {
     let expected = [
         "issue or renew the keys and certificates on a, b, c",
+        "configure the etcd proxy on a, b, c",
         "install Kubernetes 1.34.4 on a, b, c",
         "write the units and files for Kubernetes 1.34.4 on a, b, c",
         "start the first API servers on a, b, c",
@@ -81,13 +82,19 @@ async fn restarts_only_readers_of_change() {
     check(json!({"audit_log": false}), &[&server("`audit_log` changed")]).await;
     check(json!({"shutdown_delay": "6s"}), &[&server("`shutdown_delay` changed")]).await;
     check(json!({"anonymous_paths": ["/readyz"]}), &[&server("`anonymous_paths` changed")]).await;
+    let triggers = "`restart_triggers` changed";
+    check(json!({"restart_triggers": {"reason": "1"}}), &[&server(triggers), &both(triggers)])
+        .await;
+    check(json!({"restart_triggers": {}}), &[]).await;
     let gates = "`feature_gates` changed";
     check(json!({"feature_gates": {"AllBeta": true}}), &[&server(gates), &both(gates)]).await;
     let files = "update the control plane's files on a";
     let fewer = etcd(json!({"endpoints": ["https://198.51.100.1:2379"]}));
-    check(json!({"etcd": fewer}), &[files]).await;
+    let proxy = "configure the etcd proxy on a";
+    check(json!({"etcd": fewer}), &[proxy]).await;
+    // No refresh has seen that the API server uses its proxy.
     let others = etcd(json!({"endpoints": ["https://198.51.100.3:2379"]}));
-    check(json!({"etcd": others}), &[&server("etcd endpoints changed")]).await;
+    check(json!({"etcd": others}), &[proxy, &server("etcd endpoints changed")]).await;
     // The restore itself restarts the components.
     check(json!({"etcd": etcd(json!({"generation": 1}))}), &[files]).await;
     let issue_certificates = "issue or renew the keys and certificates on a";
@@ -126,8 +133,7 @@ async fn keeps_only_server_running_when_etcd_grows() {
     let steps = steps(Some(members("a")), members("a b c")).await;
     assert!(steps.contains(&"start the API servers of the new nodes b, c".to_owned()), "{steps:?}");
     assert!(!steps.iter().any(|it| it.starts_with("restart")), "{steps:?}");
-    let files = "update the control plane's files on a";
-    assert!(steps.contains(&files.to_owned()), "{steps:?}");
+    assert!(steps.contains(&"configure the etcd proxy on a".to_owned()), "{steps:?}");
 }
 
 #[tokio::test]

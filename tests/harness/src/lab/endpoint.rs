@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 
 use crate::backend::Caller;
 use crate::engine::Engine;
 use crate::lab::Lab;
-use crate::lab::cgroup;
 use crate::lab::cluster::{Cluster, VERSION as ETCD};
 use crate::lab::control_plane::{ControlPlaneEnv, VERSION};
 use crate::processes::{until, until_within};
@@ -136,10 +135,7 @@ impl EndpointEnv {
 
     /// Sends a signal to the API server of a host directly, without the delay of an SSH login.
     pub fn signal(&self, host: usize, signal: Signal) {
-        let processes = cgroup::processes(&self.lab().hosts[host].machine);
-        let name = |it: &Pid| fs::read_to_string(format!("/proc/{it}/comm")).unwrap_or_default();
-        let server = processes.into_iter().find(|it| name(it) == "kube-apiserver\n").unwrap();
-        kill_process(server, signal).unwrap();
+        kill_process(self.lab().process(host, "kube-apiserver").unwrap().0, signal).unwrap();
     }
 }
 

@@ -1,7 +1,9 @@
 //! A lab: containers that act as hosts on a private network, and helpers that inspect them.
 
+pub mod availability;
 pub mod cgroup;
 pub mod claim;
+pub mod clients;
 pub mod cluster;
 pub mod control_plane;
 pub mod endpoint;
@@ -20,6 +22,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::thread;
 use std::time::Duration;
+
+use rustix::process::Pid;
 
 use self::claim::Claim;
 use self::host::{Host, LabContext, SUITE};
@@ -237,6 +241,15 @@ impl Lab {
         let text: String = text.map(Result::unwrap_or_default).collect();
         let own = text.lines().filter_map(|it| it.strip_prefix("Private_Dirty:"));
         own.filter_map(|it| it.trim().strip_suffix(" kB")?.parse::<u64>().ok()).sum()
+    }
+
+    /// Returns the ID and the command line of the process that runs `program` on a host. The arguments are separated by NUL.
+    pub fn process(&self, host: usize, program: &str) -> Option<(Pid, String)> {
+        cgroup::processes(&self.hosts[host].machine).into_iter().find_map(|process| {
+            let line = fs::read_to_string(format!("/proc/{process}/cmdline")).ok()?;
+            let is_program = line.split('\0').next()?.rsplit('/').next()? == program;
+            is_program.then_some((process, line))
+        })
     }
 
     /// Asserts that each unit runs, and that systemd rates its exposure at most 4 of 10.

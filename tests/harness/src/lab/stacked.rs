@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::engine::Engine;
 use crate::lab::Lab;
+use crate::lab::availability::Topology;
 use crate::lab::cluster::VERSION as ETCD;
 use crate::lab::control_plane::VERSION;
 use crate::lab::endpoint::{EndpointEnv, METRICS_PORT};
@@ -93,13 +94,9 @@ provider "ha" {{
     pub fn use_release(&mut self, commit: &str) {
         let built = run(&paths::script("released-binaries"), &[commit, "agents"]).unwrap();
         let built = Path::new(built.trim());
-        let at = &mut self.env.control_plane.on.at;
-        at.install("ha", &built.join("terraform-provider-ha"));
-        at.environment.push(("HA_AGENT_DIRECTORY".to_owned(), built.join("agents")));
-        // Both record the provider that the first `init` has installed.
-        fs::remove_file(at.path(".terraform.lock.hcl")).unwrap();
-        fs::remove_dir_all(at.path(".terraform")).unwrap();
+        self.use_provider(built, built.join("agents"));
 
+        let at = self.at();
         let sources = at.path("released");
         fs::create_dir(&sources).unwrap();
         let [repository, archive, into] =
@@ -108,6 +105,21 @@ provider "ha" {{
         run("git", &["-C", &repository, "archive", "-o", &archive, commit, MODULE]).unwrap();
         run("tar", &["-xf", &archive, "-C", &into]).unwrap();
         self.module = sources.join(MODULE);
+    }
+
+    /// Undoes [`Self::use_release`].
+    pub fn use_current(&mut self) {
+        self.use_provider(&paths::built(), std::env::var_os("HA_AGENT_DIRECTORY").unwrap().into());
+        self.module = paths::repository().join(MODULE);
+    }
+
+    fn use_provider(&mut self, directory: &Path, agents: PathBuf) {
+        let at = &mut self.env.control_plane.on.at;
+        at.install("ha", &directory.join("terraform-provider-ha"));
+        at.environment.push(("HA_AGENT_DIRECTORY".to_owned(), agents));
+        // Both record the provider that the last `init` has installed.
+        fs::remove_file(at.path(".terraform.lock.hcl")).unwrap();
+        fs::remove_dir_all(at.path(".terraform")).unwrap();
     }
 
     /// Configures the module on these hosts, under their host names, and installs it. `lost` lists the hosts for `lost_hosts`, and `more`
@@ -151,6 +163,17 @@ resource "ha_kubeconfig_file" "admin" {{
             self.at().path("kubeconfig").display()
         ));
         self.at().run(&["init"]).succeeds();
+    }
+
+    /// Describes the cluster for a [`Trial`](crate::lab::availability::Trial).
+    pub fn topology(&self, members: &[usize], servers: &[usize]) -> Topology<'_> {
+        Topology {
+            lab: self.lab(),
+            kubeconfig: self.at().path("kubeconfig"),
+            members: members.to_vec(),
+            member_keys: "etc/etcd-prod",
+            servers: servers.to_vec(),
+        }
     }
 
     /// Waits until the load balancer on each of these hosts considers as many API servers up as there are hosts.

@@ -29,6 +29,8 @@ pub(in crate::control_plane) fn spec(names: &str, version: &str) -> Spec {
                 .into(),
             generation: 0,
         },
+        route: Route::Direct,
+        restart_triggers: BTreeMap::new(),
         etcd_prefix: "/registry".parse().unwrap(),
         nodes: nodes.map(|it| (it.parse().unwrap(), placement(it))).collect(),
         port: 6443,

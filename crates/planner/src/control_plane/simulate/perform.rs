@@ -45,6 +45,7 @@ impl World {
                 }
             }
             Step::ShareKeyring { .. } | Step::RotateKeys { .. } => unreachable!("no spec rotates"),
+            Step::UpdateProxy { .. } => unreachable!("every spec has the direct route"),
             Step::Recover { .. } | Step::StoreBundle { .. } | Step::ForgetBundle { .. } => {
                 self.keep(step, hosts);
             }

@@ -1,0 +1,217 @@
+//! Benchmark of what Kubernetes clients see while an etcd member or a host fails. Writes its tables into docs/benchmarks.md.
+//!
+//! `cargo bench --bench availability` starts the hosts (`harness::lab`), for which it needs root. `AVAILABILITY_PARTS` selects some of
+//! `stacked`, `work`, `external` and `kubeadm`, separated by commas.
+#![cfg(target_os = "linux")]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stderr,
+    dead_code,
+    reason = "a program of its own, which uses a part of what benchmarks share"
+)]
+
+mod comparison;
+mod floor;
+mod guide;
+mod report;
+
+use std::process::ExitCode;
+use std::thread;
+use std::time::Duration;
+
+use harness::engine::Engine;
+use harness::lab::Lab;
+use harness::lab::availability::{Fault, Outcome, Role, Topology, Trial};
+use harness::lab::cluster::VERSION as ETCD;
+use harness::lab::control_plane::VERSION;
+use harness::lab::kubeadm::Kubeadm;
+use harness::lab::stacked::Stacked;
+use serde_json::json;
+
+use self::floor::machine;
+use self::report::{Result, outcome, report_part};
+
+/// A part of the benchmark, which returns the rows of its table.
+type Part = fn() -> Option<Vec<String>>;
+
+const PARTS: [(&str, Part); 4] =
+    [("stacked", stacked), ("work", work), ("external", external), ("kubeadm", kubeadm)];
+
+const HEAD: &str = "\
+| | failed writes | the last began after | watches | controller manager | scheduler | controllers that exited | connections cut |
+| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |";
+
+const THREE: [usize; 3] = [0, 1, 2];
+
+/// The duration of a fault. A controller exits after 10 s without its lease, and a standby takes over after 15 s.
+const FAULT: Duration = Duration::from_secs(25);
+
+/// The duration of a fault that clients may notice only by their pings, which take 45 s.
+const LONG_FAULT: Duration = Duration::from_secs(50);
+
+const SATURATION: Duration = Duration::from_mins(10);
+
+/// The arguments of the module for a lease of 6 s.
+const SHORT_LEASE: &str = r#"{ extra_args = ["--leader-elect-lease-duration=6s", "--leader-elect-renew-deadline=4s", "--leader-elect-retry-period=1s"] }"#;
+
+fn main() -> ExitCode {
+    outcome(measure())
+}
+
+fn measure() -> Result<()> {
+    let chosen = std::env::var("AVAILABILITY_PARTS").ok();
+    for (name, part) in PARTS {
+        if chosen.as_ref().is_some_and(|it| !it.split(',').any(|it| it == name)) {
+            continue;
+        }
+        let rows = part().ok_or("there are no hosts to measure with")?.join("\n");
+        let text = format!(
+            "{}, etcd {ETCD}, Kubernetes {VERSION}; one run of each.\n\n{HEAD}\n{rows}\n",
+            machine()?
+        );
+        eprintln!("{text}");
+        report_part("availability", &format!("availability-{name}"), &text)?;
+    }
+    Ok(())
+}
+
+/// Formats a row. `exits` is `None` for work that restarts the controllers itself.
+fn cells(what: &str, Outcome { lap, cut, .. }: &Outcome, exits: Option<usize>) -> String {
+    let last = if lap.failed == 0 { String::new() } else { format!("{:.1} s", lap.last_failure) };
+    let pauses = [lap.pauses.watches, lap.pauses.controller_manager, lap.pauses.scheduler];
+    let pauses = pauses.map(|it| format!("{it:.1} s")).join(" | ");
+    let exits = exits.map(|it| it.to_string()).unwrap_or_default();
+    format!("| {what} | {} of {} | {last} | {pauses} | {exits} | {cut} |", lap.failed, lap.writes)
+}
+
+fn row(what: &str, outcome: &Outcome) -> String {
+    cells(what, outcome, Some(outcome.exits))
+}
+
+/// Measures the faults that every kind of cluster gets.
+fn common(trial: &mut Trial<'_>, lasts: Duration) -> Vec<String> {
+    let [follower, _] = trial.inject(Fault::PowerLoss, Role::Follower, lasts);
+    let [leader, back] = trial.inject(Fault::PowerLoss, Role::Leader, lasts);
+    let [cut_off, _] = trial.inject(Fault::CutOff, Role::Follower, lasts);
+    vec![
+        row("a follower's host loses power", &follower),
+        row("the host of etcd's leader loses power", &leader),
+        row("that host returns", &back),
+        row("a follower is cut off from its peers", &cut_off),
+    ]
+}
+
+fn created(hosts: &[usize], more: &str) -> Option<Stacked> {
+    let on = Stacked::new(Engine::Terraform, hosts.len())?;
+    on.configure(hosts, &[], more);
+    on.at().apply();
+    Some(on)
+}
+
+fn stacked() -> Option<Vec<String>> {
+    let on = created(&THREE, "")?;
+    let topology = on.topology(&THREE, &THREE);
+    let mut trial = Trial::start(&topology);
+    let mut rows = vec![row("no fault", &trial.during("no fault", || thread::sleep(FAULT)))];
+    rows.extend(common(&mut trial, FAULT));
+    for (what, fault, role) in [
+        ("the leader is cut off from its peers", Fault::CutOff, Role::Leader),
+        ("a follower accepts no connection of its peers", Fault::OneWay, Role::Follower),
+        ("a follower is cut off for 3 s in every 6 s", Fault::Flapping, Role::Follower),
+        ("a follower is frozen", Fault::Frozen, Role::Follower),
+        ("the leader is frozen", Fault::Frozen, Role::Leader),
+        ("a follower's disk stalls", Fault::StalledDisk, Role::Follower),
+        ("the leader's disk stalls", Fault::StalledDisk, Role::Leader),
+        ("the host of the leading controllers loses power", Fault::PowerLoss, Role::Controllers),
+    ] {
+        rows.push(row(what, &trial.inject(fault, role, FAULT)[0]));
+    }
+    let [holder, _] = trial.inject(Fault::PowerLoss, Role::VirtualIp, LONG_FAULT);
+    rows.push(row("the holder of the virtual IP loses power", &holder));
+    Some(rows)
+}
+
+/// Measures saturated cores, planned restarts, and a shorter lease.
+fn work() -> Option<Vec<String>> {
+    let on = created(&THREE, "")?;
+    let topology = on.topology(&THREE, &THREE);
+    let mut trial = Trial::start(&topology);
+    let saturated = trial.during("saturated cores", || saturate(on.lab()));
+    let mut rows = vec![row("ten minutes on saturated cores", &saturated)];
+    let pause = Duration::from_secs(5);
+    rows.push(row("all members pause for 5 s", &trial.pause_etcd(pause)));
+    let mut arguments = String::new();
+    for (what, more) in [
+        (
+            "an apply restarts etcd",
+            r#"etcd_restart_triggers = { reason = "benchmark" }"#.to_owned(),
+        ),
+        (
+            "an apply restarts the API servers",
+            r#"api_server = { extra_args = ["--v=1"] }"#.to_owned(),
+        ),
+        (
+            "an apply restarts the controllers",
+            format!("controller_manager = {SHORT_LEASE}\nscheduler = {SHORT_LEASE}"),
+        ),
+    ] {
+        arguments = format!("{arguments}\n{more}");
+        on.configure(&THREE, &[], &arguments);
+        let applied = trial.during(what, || {
+            on.at().apply();
+            thread::sleep(pause);
+        });
+        rows.push(cells(what, &applied, None));
+    }
+    let [lost, _] = trial.inject(Fault::PowerLoss, Role::Controllers, FAULT);
+    rows.push(row("lease of 6 s: the host of the leading controllers loses power", &lost));
+    rows.push(row("lease of 6 s: all members pause for 5 s", &trial.pause_etcd(pause)));
+    Some(rows)
+}
+
+/// Runs as many busy loops on each host as this machine has cores.
+fn saturate(lab: &Lab) {
+    let cores = thread::available_parallelism().unwrap();
+    let command = format!(
+        "systemd-run -p RuntimeMaxSec={} sh -c 'while :; do :; done'",
+        SATURATION.as_secs()
+    );
+    for host in THREE {
+        lab.ssh(host, &format!("for core in $(seq {cores}); do {command}; done"));
+    }
+    thread::sleep(SATURATION);
+}
+
+fn external() -> Option<Vec<String>> {
+    let roles = "etcd_members = [\"h0\", \"h1\", \"h2\"]\ncontrol_plane_nodes = [\"h3\", \"h4\"]";
+    let on = created(&[0, 1, 2, 3, 4], roles)?;
+    Some(common(&mut Trial::start(&on.topology(&THREE, &[3, 4])), FAULT))
+}
+
+fn kubeadm() -> Option<Vec<String>> {
+    let lab = Lab::with_nodes(5)?;
+    let cluster = Kubeadm::new(&lab);
+    cluster.install(&THREE);
+    cluster.init(&json!({}), "");
+    for host in THREE {
+        // The packages of kubeadm enable the kubelet at boot.
+        lab.ssh(host, "systemctl add-wants multi-user.target kubelet");
+    }
+    for host in &THREE[1..] {
+        cluster.join_control_plane(*host);
+    }
+    cluster.endpoint("delete");
+    guide::install(&lab, [3, 4], &THREE, &lab.virtual_ip());
+    let (kubeconfig, member_keys) = (cluster.kubeconfig(), "etc/kubernetes/pki/etcd");
+    let topology = Topology {
+        lab: &lab,
+        kubeconfig,
+        members: THREE.into(),
+        member_keys,
+        servers: THREE.into(),
+    };
+    Some(common(&mut Trial::start(&topology), LONG_FAULT))
+}

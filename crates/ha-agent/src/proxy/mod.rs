@@ -1,0 +1,12 @@
+//! A TCP proxy that moves its clients away from a backend that has failed (ADR 0028). It never sees their traffic in the clear.
+//!
+//! `routing` decides from the results of checks, and `pool` forwards and cuts the connections. Neither knows the protocol. `etcd` runs
+//! the service for an API server: `checks` asks the members, and `members` keeps their list.
+
+mod checks;
+mod etcd;
+mod members;
+mod pool;
+mod routing;
+
+pub(super) use self::etcd::run_for_etcd;

@@ -1,0 +1,111 @@
+//! The connections of a proxy: forwarding to the best backend, and cutting.
+#![expect(clippy::disallowed_methods, reason = "connects to backends")]
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rustix::net::sockopt::set_socket_linger;
+use tokio::io::{AsyncRead, AsyncWrite, BufReader, copy_buf, split};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::routing::Routing;
+
+/// The time after which a new connection tries the next backend. The kernel repeats a lost SYN once within it.
+const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+
+/// The size of the buffer for each direction of a connection.
+const BUFFER: usize = 32 << 10;
+
+/// The backends of a proxy and the connections to them.
+#[derive(Debug, Default)]
+pub(super) struct Pool(Mutex<State>);
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub(super) routing: Routing,
+    /// A channel for each backend. Every connection holds a receiver, and ends when the sender is dropped.
+    channels: BTreeMap<SocketAddr, watch::Sender<()>>,
+    /// The number of connections that were cut.
+    pub(super) cut: u64,
+}
+
+impl State {
+    /// Replaces the backends, and closes the connections to those that leave.
+    pub(super) fn set(&mut self, addresses: &[SocketAddr]) {
+        self.routing.set(addresses);
+        self.channels.retain(|it, _| addresses.contains(it));
+        for address in addresses {
+            self.channels.entry(*address).or_default();
+        }
+    }
+
+    pub(super) fn connections(&self, at: SocketAddr) -> usize {
+        self.channels.get(&at).map_or(0, watch::Sender::receiver_count)
+    }
+
+    /// Lists the backends that have connections and should lose them, given that `at` has just passed a check.
+    pub(super) fn to_cut(&self, at: SocketAddr) -> Vec<SocketAddr> {
+        let mut due = self.routing.to_cut(at);
+        due.retain(|it| 0 < self.connections(*it));
+        due
+    }
+
+    /// Closes the connections to a backend, and returns their number.
+    pub(super) fn cut(&mut self, at: SocketAddr) -> usize {
+        let count = self.connections(at);
+        self.channels.insert(at, watch::Sender::default());
+        self.cut += count as u64;
+        count
+    }
+}
+
+impl Pool {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Forwards a client to the first backend that accepts the connection, until either side closes it or it is cut. Backends that
+    /// fail their checks are tried too, after the others.
+    pub(super) async fn forward(&self, client: impl AsyncRead + AsyncWrite) {
+        let order = self.state().routing.order();
+        for at in order {
+            let channel = self.state().channels.get(&at).map(watch::Sender::subscribe);
+            let Some(mut cut) = channel else { continue };
+            let connected = tokio::select! {
+                connected = connect(at) => connected,
+                _ = cut.changed() => continue,
+            };
+            let Ok(mut server) = connected else { continue };
+            tokio::select! {
+                () = relay(client, &mut server) => {}
+                _ = cut.changed() => {
+                    // Discard unsent data, which would otherwise reach the backend whenever it returns. A failure only omits that.
+                    let _ = set_socket_linger(&server, Some(Duration::ZERO));
+                }
+            }
+            return;
+        }
+    }
+}
+
+pub(super) async fn connect(at: SocketAddr) -> std::io::Result<TcpStream> {
+    let stream = timeout(CONNECT_LIMIT, TcpStream::connect(at)).await??;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+/// Copies in both directions until one ends. HTTP/2 has no use for a connection that is closed in one direction.
+async fn relay(client: impl AsyncRead + AsyncWrite, server: &mut TcpStream) {
+    let ((from_client, mut to_client), (from_server, mut to_server)) =
+        (split(client), server.split());
+    let mut from_client = BufReader::with_capacity(BUFFER, from_client);
+    let mut from_server = BufReader::with_capacity(BUFFER, from_server);
+    tokio::select! {
+        _ = copy_buf(&mut from_client, &mut to_server) => {}
+        _ = copy_buf(&mut from_server, &mut to_client) => {}
+    }
+}

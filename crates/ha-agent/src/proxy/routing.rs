@@ -1,0 +1,238 @@
+//! The decisions of a proxy: which backend gets a new connection, and which backend loses its connections. Does no I/O.
+//!
+//! A backend is judged against the others, not against a timeout. Slow disks, busy cores or an expired certificate affect the checks of
+//! all backends alike, so they move no client.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The pause between two checks of a backend.
+pub(super) const INTERVAL: Duration = Duration::from_millis(250);
+
+/// A backend is left behind once another has passed this many checks in a row while it has passed none.
+const BEHIND: u8 = 5;
+
+/// A backend that has missed this many checks of another one gets no new connections.
+const LATE: u8 = 3;
+
+/// A backend that has failed is preferred again after this many checks in a row.
+const PROBATION: u8 = 8;
+
+/// A new Raft term after this long without a passed check means a lost leader. A transfer of the leadership is much faster.
+const INTERRUPTION: Duration = Duration::from_millis(600);
+
+/// The backends, in the order of preference.
+#[derive(Debug, Default)]
+pub(super) struct Routing(Vec<Backend>);
+
+#[derive(Debug)]
+struct Backend {
+    address: SocketAddr,
+    last_pass: Option<Instant>,
+    /// The Raft term of the last passed check.
+    term: Option<u64>,
+    has_failed: bool,
+    /// The number of checks that each other backend has passed in a row since this one last passed.
+    missed: BTreeMap<SocketAddr, u8>,
+    /// The number of checks that this backend must still pass to be preferred again.
+    probation: u8,
+    /// True if the last passed check has revealed a lost leader.
+    has_lost_leader: bool,
+}
+
+impl Backend {
+    fn new(address: SocketAddr) -> Self {
+        Self {
+            address,
+            last_pass: None,
+            term: None,
+            has_failed: false,
+            missed: BTreeMap::new(),
+            probation: 0,
+            has_lost_leader: false,
+        }
+    }
+
+    fn is_suspect(&self) -> bool {
+        self.has_failed || self.missed.values().any(|it| LATE <= *it)
+    }
+}
+
+impl Routing {
+    /// Replaces the list of backends. Those that stay keep their history.
+    pub(super) fn set(&mut self, addresses: &[SocketAddr]) {
+        let mut known: BTreeMap<_, _> = self.0.drain(..).map(|it| (it.address, it)).collect();
+        for address in addresses {
+            let mut backend = known.remove(address).unwrap_or_else(|| Backend::new(*address));
+            backend.missed.retain(|other, _| addresses.contains(other));
+            self.0.push(backend);
+        }
+    }
+
+    /// Records a passed check, with the Raft term if the backend has reported one.
+    pub(super) fn pass(&mut self, at: SocketAddr, term: Option<u64>, now: Instant) {
+        let Some(own) = self.0.iter_mut().find(|it| it.address == at) else { return };
+        let was_interrupted = own.last_pass.is_some_and(|it| INTERRUPTION <= now - it);
+        let has_lost_leader = was_interrupted && own.term.is_some() && own.term < term;
+        own.probation = own.probation.saturating_sub(1);
+        own.missed.clear();
+        (own.last_pass, own.term, own.has_failed) = (Some(now), term, false);
+        own.has_lost_leader = has_lost_leader;
+        for other in self.0.iter_mut().filter(|it| it.address != at) {
+            let missed = other.missed.entry(at).or_default();
+            *missed = missed.saturating_add(1);
+            // A backend that has missed the election too gets only one more interval.
+            if has_lost_leader && other.term < term {
+                *missed = (BEHIND - 1).max(*missed);
+            }
+            if BEHIND <= *missed {
+                other.probation = PROBATION;
+            }
+        }
+    }
+
+    /// Records a failed check.
+    pub(super) fn fail(&mut self, at: SocketAddr) {
+        for backend in &mut self.0 {
+            backend.has_failed |= backend.address == at;
+            backend.missed.remove(&at);
+        }
+    }
+
+    /// Lists the backends whose connections should be cut, given that `at` has just passed a check.
+    ///
+    /// The list has `at` itself after an election: etcd does not repeat a write that it has forwarded to the lost leader, so its client
+    /// would wait 7 s for the failure.
+    pub(super) fn to_cut(&self, at: SocketAddr) -> Vec<SocketAddr> {
+        let is_due = |it: &&Backend| {
+            it.address == at && it.has_lost_leader
+                || it.missed.get(&at).is_some_and(|missed| BEHIND <= *missed)
+        };
+        self.0.iter().filter(is_due).map(|it| it.address).collect()
+    }
+
+    /// Lists all backends in the order in which a new connection tries them.
+    pub(super) fn order(&self) -> Vec<SocketAddr> {
+        let mut all: Vec<_> = self.0.iter().collect();
+        all.sort_by_key(|it| (it.is_suspect(), 0 < it.probation));
+        all.into_iter().map(|it| it.address).collect()
+    }
+
+    /// Returns true if the backend has passed its last check, and keeps up with the others.
+    pub(super) fn is_passing(&self, at: SocketAddr) -> bool {
+        self.0.iter().any(|it| it.address == at && it.last_pass.is_some() && !it.is_suspect())
+    }
+
+    /// Returns the time of the last check that any backend has passed.
+    pub(super) fn last_pass(&self) -> Option<Instant> {
+        self.0.iter().filter_map(|it| it.last_pass).max()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "needs an instant to count from")]
+mod tests {
+    use super::*;
+
+    fn address(name: char) -> SocketAddr {
+        SocketAddr::from(([192, 0, 2, name as u8], 2379))
+    }
+
+    fn name(address: SocketAddr) -> char {
+        "abc".chars().find(|it| self::address(*it) == address).unwrap()
+    }
+
+    /// Plays rounds of checks of the backends a, b and c, one interval apart. A lower-case letter passes, an upper-case letter fails,
+    /// and `+` begins a new term. Returns the first round in which each backend is cut, and the order at the end.
+    fn play(rounds: &str) -> (String, String) {
+        let mut routing = Routing::default();
+        routing.set(&['a', 'b', 'c'].map(address));
+        let (mut now, mut term, mut cuts) = (Instant::now(), 1, BTreeMap::new());
+        for (round, checks) in rounds.split(' ').enumerate() {
+            now += INTERVAL;
+            for check in checks.chars() {
+                match check {
+                    '+' => term += 1,
+                    'A'..='C' => routing.fail(address(check.to_ascii_lowercase())),
+                    'a'..='c' => {
+                        routing.pass(address(check), Some(term), now);
+                        for cut in routing.to_cut(address(check)) {
+                            cuts.entry(name(cut)).or_insert(round);
+                        }
+                    }
+                    _ => {}
+                }
+            }
+        }
+        let cuts: Vec<_> = cuts.iter().map(|(name, round)| format!("{name}{round}")).collect();
+        (cuts.join(" "), routing.order().into_iter().map(name).collect())
+    }
+
+    #[track_caller]
+    fn check(rounds: &str, cuts: &str, order: &str) {
+        assert_eq!(play(rounds), (cuts.to_owned(), order.to_owned()));
+    }
+
+    #[test]
+    fn cuts_backend_that_others_leave_behind() {
+        check("bca bc bc bc bc", "", "bca");
+        check("bca bc bc bc bc bc", "a5", "bca");
+        check("bca Abc Abc Abc Abc Abc", "a5", "bca");
+    }
+
+    #[test]
+    fn keeps_clients_when_no_backend_is_better() {
+        check("abc ABC ABC ABC ABC ABC ABC ABC", "", "abc");
+        check("abc - - - - - - - - b bc bc abc", "", "abc");
+        check("abc - - - - - abc - - - - - cba", "", "abc");
+        check("ca bC Bc bC Bc bC Bc bC Bc bC Bc bC Bc", "", "acb");
+    }
+
+    #[test]
+    fn tolerates_backend_at_half_the_speed() {
+        check(&"abc bc ".repeat(20), "", "abc");
+    }
+
+    #[test]
+    fn cuts_all_connections_after_lost_leader() {
+        check("abc - - - - +BC bc bc", "a7 b6 c6", "bca");
+    }
+
+    #[test]
+    fn prefers_same_backend_after_election() {
+        check("abc - - - - +ba ba", "a5 b5 c6", "abc");
+    }
+
+    #[test]
+    fn ignores_transfer_of_leadership() {
+        check("abc abc +abc abc", "", "abc");
+    }
+
+    #[test]
+    fn prefers_backend_again_once_it_is_stable() {
+        let failure = "bca bc bc bc bc bc";
+        check(&format!("{failure}{}", " abc".repeat(7)), "a5", "bca");
+        check(&format!("{failure}{}", " abc".repeat(8)), "a5", "abc");
+    }
+
+    #[test]
+    fn cuts_nothing_for_backend_that_returns_in_new_term() {
+        check("abc ab +ab ab ab ab ab abc abc", "c5", "abc");
+    }
+
+    #[test]
+    fn forgets_checks_of_removed_backend() {
+        let mut routing = Routing::default();
+        routing.set(&['a', 'b'].map(address));
+        routing.pass(address('a'), None, Instant::now());
+        for _ in 0..LATE {
+            routing.pass(address('b'), None, Instant::now());
+        }
+        assert!(!routing.is_passing(address('a')));
+        routing.set(&['c', 'a'].map(address));
+        assert!(routing.is_passing(address('a')) && !routing.is_passing(address('c')));
+    }
+}

@@ -1,0 +1,83 @@
+//! Kubernetes clients on the real client-go: writers, informers, and probes of both controllers. See `tests/tools/clients`.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Stdio};
+
+use serde::Deserialize;
+
+use crate::lab::program::run;
+use crate::paths;
+
+/// The running clients. Dropping this value stops them.
+pub struct Clients {
+    process: Child,
+    output: BufReader<ChildStdout>,
+}
+
+/// The measurements of one period. Times are in seconds.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Lap {
+    /// The number of writes that began.
+    pub writes: usize,
+    /// The number of those that failed.
+    pub failed: usize,
+    /// The time from the beginning of the lap to the beginning of the last write that failed.
+    pub last_failure: f64,
+    /// The error of that write.
+    pub last_error: String,
+    /// The longest time without progress, for each kind of client.
+    pub pauses: Pauses,
+}
+
+/// The longest time for which one client of each kind made no progress.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Pauses {
+    /// The time between two successful writes of a writer.
+    pub writers: f64,
+    /// The time between two events of an informer.
+    pub watches: f64,
+    /// The time in which a change of a Deployment reaches its status.
+    pub controller_manager: f64,
+    /// The time in which a new pod is found to fit no node.
+    pub scheduler: f64,
+}
+
+impl Clients {
+    /// Starts the clients, and waits until all of them work.
+    pub fn start(kubeconfig: &Path) -> Self {
+        let program = run(&paths::script("lab-clients"), &[]).unwrap();
+        let mut command = Command::new(program.trim());
+        command.arg(kubeconfig).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut process = command.spawn().unwrap();
+        let output = BufReader::new(process.stdout.take().unwrap());
+        let mut clients = Self { process, output };
+        assert_eq!(clients.line(), "ready\n");
+        clients
+    }
+
+    /// Begins a new lap, and returns the previous one once its writes have ended.
+    pub fn lap(&mut self) -> Lap {
+        writeln!(self.process.stdin.as_mut().unwrap()).unwrap();
+        serde_json::from_str(&self.line()).unwrap()
+    }
+
+    /// Stops the clients, which closes their connections.
+    pub fn stop(&mut self) {
+        // The process may have exited already.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+
+    fn line(&mut self) -> String {
+        let mut line = String::new();
+        self.output.read_line(&mut line).unwrap();
+        line
+    }
+}
+
+impl Drop for Clients {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}

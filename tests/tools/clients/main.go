@@ -1,0 +1,201 @@
+// Clients of a Kubernetes API on the real client-go. They measure what users see while a part of the control plane fails.
+//
+// Usage: clients KUBECONFIG. The program prints "ready" once all clients work. For each line on its standard input, it prints the
+// measurements since its previous answer as JSON.
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/cache"
+	"k8s.io/client-go/tools/clientcmd"
+)
+
+const (
+	writers       = 12
+	informers     = 6
+	writeInterval = time.Second / 3
+	writeLimit    = 10 * time.Second
+	// The probes of the controllers repeat a request after this time, so that they measure the controller and not their own request.
+	probeLimit = time.Second
+	probePause = 100 * time.Millisecond
+
+	core        = "/api/v1/namespaces/default/"
+	rbac        = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/"
+	deployments = "/apis/apps/v1/namespaces/default/deployments"
+	containers  = `"containers":[{"name":"none","image":"none.invalid/none"}]`
+)
+
+// An API server has its own connection to etcd for each kind, so the writers use several.
+var kinds = []struct{ path, fields string }{
+	{core + "configmaps", ""},
+	{core + "secrets", ""},
+	{core + "serviceaccounts", ""},
+	{core + "limitranges", ""},
+	{core + "podtemplates", `,"template":{"spec":{` + containers + `}}`},
+	{"/apis/coordination.k8s.io/v1/namespaces/default/leases", ""},
+	{rbac + "roles", ""},
+	{rbac + "rolebindings", `,"roleRef":{"kind":"Role","name":"none"}`},
+}
+
+func main() {
+	if len(os.Args) != 2 {
+		log.Fatal("usage: clients KUBECONFIG")
+	}
+	config, err := clientcmd.BuildConfigFromFlags("", os.Args[1])
+	if err != nil {
+		log.Fatal(err)
+	}
+	meter := newMeter()
+	for number := range writers {
+		go write(connect(config), number, meter, meter.track("writers"))
+	}
+	for range informers {
+		go inform(connect(config), meter.track("watches"))
+	}
+	go probeControllerManager(connect(config), meter.track("controller_manager"))
+	go probeScheduler(connect(config), meter.track("scheduler"))
+	meter.awaitProgress()
+	meter.lap()
+	fmt.Println("ready")
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		if err := json.NewEncoder(os.Stdout).Encode(meter.lap()); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
+
+// connect returns a client with an HTTP/2 connection of its own. client-go shares a connection unless the dialers differ.
+func connect(shared *rest.Config) *rest.RESTClient {
+	config := dynamic.ConfigFor(shared)
+	config.Dial = (&net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}).DialContext
+	config.QPS = -1
+	config.WarningHandler = rest.NoWarnings{}
+	client, err := rest.UnversionedRESTClientFor(config)
+	if err != nil {
+		log.Fatal(err)
+	}
+	return client
+}
+
+// send sends a request once.
+func send(request *rest.Request, limit time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	return request.MaxRetries(0).DoRaw(ctx)
+}
+
+// create repeats its request until the object exists.
+func create(client *rest.RESTClient, path, name, fields string) {
+	body := fmt.Sprintf(`{"metadata":{"name":%q}%s}`, name, fields)
+	for {
+		_, err := send(client.Post().AbsPath(path).Body([]byte(body)), probeLimit)
+		if err == nil || errors.IsAlreadyExists(err) {
+			return
+		}
+		if errors.IsInvalid(err) || errors.IsBadRequest(err) {
+			log.Fatalf("%s: %v", path, err)
+		}
+		time.Sleep(probePause)
+	}
+}
+
+// write patches one object of each kind in turn. A write begins on time even if earlier ones hang.
+func write(client *rest.RESTClient, number int, meter *meter, progress func()) {
+	name := fmt.Sprint("writer-", number)
+	for _, kind := range kinds {
+		create(client, kind.path, name, kind.fields)
+	}
+	time.Sleep(writeInterval * time.Duration(number) / writers)
+	turn := number
+	for now := range time.Tick(writeInterval) {
+		turn++
+		patch := fmt.Sprintf(`{"metadata":{"annotations":{"written":"%d"}}}`, now.UnixNano())
+		request := client.Patch(types.MergePatchType).AbsPath(kinds[turn%len(kinds)].path, name).Body([]byte(patch))
+		end := meter.beginWrite()
+		go func() {
+			_, err := send(request, writeLimit)
+			if end(err); err == nil {
+				progress()
+			}
+		}()
+	}
+}
+
+// inform runs an informer of the writers' ConfigMaps.
+func inform(client *rest.RESTClient, progress func()) {
+	configMaps := dynamic.New(client).Resource(schema.GroupVersionResource{Version: "v1", Resource: "configmaps"}).Namespace("default")
+	informer := cache.NewSharedInformer(listWatch(configMaps), &unstructured.Unstructured{}, 0)
+	if _, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{UpdateFunc: func(_, _ any) { progress() }}); err != nil {
+		log.Fatal(err)
+	}
+	informer.RunWithContext(context.Background())
+}
+
+func listWatch(resource dynamic.ResourceInterface) *cache.ListWatch {
+	return &cache.ListWatch{
+		ListWithContextFunc: func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
+			return resource.List(ctx, options)
+		},
+		WatchFuncWithContext: resource.Watch,
+	}
+}
+
+// probeControllerManager changes a Deployment without pods, and waits until its status has followed.
+func probeControllerManager(client *rest.RESTClient, progress func()) {
+	const labels = `{"probe":"true"}`
+	create(client, deployments, "probe", `,"spec":{"replicas":0,"selector":{"matchLabels":`+labels+
+		`},"template":{"metadata":{"labels":`+labels+`},"spec":{`+containers+`}}}`)
+	var deployment struct {
+		Metadata struct{ Generation int64 }
+		Status   struct{ ObservedGeneration int64 }
+	}
+	read := func(request *rest.Request) bool {
+		body, err := send(request.AbsPath(deployments, "probe"), probeLimit)
+		return err == nil && json.Unmarshal(body, &deployment) == nil
+	}
+	for {
+		patch := fmt.Appendf(nil, `{"spec":{"revisionHistoryLimit":%d}}`, time.Now().UnixMilli()%1e9)
+		poll(func() bool { return read(client.Patch(types.MergePatchType).Body(patch)) })
+		changed := deployment.Metadata.Generation
+		poll(func() bool { return read(client.Get()) && changed <= deployment.Status.ObservedGeneration })
+		progress()
+	}
+}
+
+// probeScheduler creates a pod that fits no node, and waits until the scheduler has reported that.
+func probeScheduler(client *rest.RESTClient, progress func()) {
+	for {
+		name := fmt.Sprint("probe-", time.Now().UnixNano())
+		create(client, core+"pods", name, `,"spec":{"nodeSelector":{"probe":"true"},`+containers+`}`)
+		poll(func() bool {
+			body, err := send(client.Get().AbsPath(core+"pods", name), probeLimit)
+			return err == nil && strings.Contains(string(body), `"reason":"Unschedulable"`)
+		})
+		progress()
+		// A pod that stays behind does no harm.
+		go send(client.Delete().AbsPath(core+"pods", name), writeLimit)
+	}
+}
+
+func poll(isDone func() bool) {
+	for time.Sleep(probePause); !isDone(); {
+		time.Sleep(probePause)
+	}
+}

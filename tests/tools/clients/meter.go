@@ -1,0 +1,107 @@
+package main
+
+import (
+	"sync"
+	"time"
+)
+
+// A lap holds the measurements of one period. All times are in seconds.
+type lap struct {
+	Writes int `json:"writes"`
+	Failed int `json:"failed"`
+	// The time from the beginning of the lap to the beginning of the last write that failed.
+	LastFailure float64 `json:"last_failure"`
+	LastError   string  `json:"last_error"`
+	// The longest time for which one client made no progress, by the kind of the client.
+	Pauses map[string]float64 `json:"pauses"`
+
+	began   time.Time
+	pending sync.WaitGroup
+}
+
+type client struct {
+	kind         string
+	lastProgress time.Time
+}
+
+type meter struct {
+	mutex   sync.Mutex
+	current *lap
+	clients []*client
+}
+
+func newMeter() *meter {
+	return &meter{current: newLap()}
+}
+
+func newLap() *lap {
+	return &lap{began: time.Now(), Pauses: map[string]float64{}}
+}
+
+// track registers a client, and returns the function that it calls whenever it makes progress.
+func (m *meter) track(kind string) func() {
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
+	own := &client{kind: kind}
+	m.clients = append(m.clients, own)
+	return func() {
+		m.mutex.Lock()
+		defer m.mutex.Unlock()
+		m.current.notePause(own)
+		own.lastProgress = time.Now()
+	}
+}
+
+func (l *lap) notePause(of *client) {
+	l.Pauses[of.kind] = max(l.Pauses[of.kind], min(time.Since(of.lastProgress), time.Since(l.began)).Seconds())
+}
+
+// beginWrite counts a write in the current lap, and returns the function that records its result.
+func (m *meter) beginWrite() func(error) {
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
+	own, after := m.current, time.Since(m.current.began).Seconds()
+	own.Writes++
+	own.pending.Add(1)
+	return func(err error) {
+		m.mutex.Lock()
+		defer m.mutex.Unlock()
+		defer own.pending.Done()
+		if err == nil {
+			return
+		}
+		if own.Failed++; own.LastFailure <= after {
+			own.LastFailure, own.LastError = after, err.Error()
+		}
+	}
+}
+
+// awaitProgress returns once every client has made progress.
+func (m *meter) awaitProgress() {
+	poll(func() bool {
+		m.mutex.Lock()
+		defer m.mutex.Unlock()
+		for _, it := range m.clients {
+			if it.lastProgress.IsZero() {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// lap ends the current lap, and returns it once its writes have ended. The next lap begins only then.
+func (m *meter) lap() *lap {
+	m.mutex.Lock()
+	ended := m.current
+	for _, it := range m.clients {
+		ended.notePause(it)
+	}
+	m.current = newLap()
+	m.mutex.Unlock()
+	ended.pending.Wait()
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
+	m.current = newLap()
+	return ended
+}
