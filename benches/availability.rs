@@ -1,7 +1,7 @@
 //! Benchmark of what Kubernetes clients see while an etcd member or a host fails. Writes its tables into docs/benchmarks.md.
 //!
 //! `cargo bench --bench availability` starts the hosts (`harness::lab`), for which it needs root. `AVAILABILITY_PARTS` selects some of
-//! `stacked`, `work`, `external` and `kubeadm`, separated by commas.
+//! `stacked`, `nodes`, `work`, `external` and `kubeadm`, separated by commas.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,
@@ -25,9 +25,11 @@ use std::time::Duration;
 use harness::engine::Engine;
 use harness::lab::Lab;
 use harness::lab::availability::{Fault, Outcome, Role, Topology, Trial};
+use harness::lab::clients::Lap;
 use harness::lab::cluster::VERSION as ETCD;
 use harness::lab::control_plane::VERSION;
 use harness::lab::kubeadm::Kubeadm;
+use harness::lab::nodes::pool;
 use harness::lab::stacked::Stacked;
 use serde_json::json;
 
@@ -37,12 +39,22 @@ use self::report::{Result, outcome, report_part};
 /// A part of the benchmark, which returns the rows of its table.
 type Part = fn() -> Option<Vec<String>>;
 
-const PARTS: [(&str, Part); 4] =
-    [("stacked", stacked), ("work", work), ("external", external), ("kubeadm", kubeadm)];
+/// The name of each part, the head of its table, and its function.
+const PARTS: [(&str, &str, Part); 5] = [
+    ("stacked", HEAD, stacked),
+    ("nodes", NODES_HEAD, nodes),
+    ("work", HEAD, work),
+    ("external", HEAD, external),
+    ("kubeadm", HEAD, kubeadm),
+];
 
 const HEAD: &str = "\
 | | failed writes | the last began after | watches | controller manager | scheduler | controllers that exited | connections cut |
 | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |";
+
+const NODES_HEAD: &str = "\
+| clients | the host that loses power | failed writes | the last began after | watches |
+| --- | --- | ---: | ---: | ---: |";
 
 const THREE: [usize; 3] = [0, 1, 2];
 
@@ -63,13 +75,13 @@ fn main() -> ExitCode {
 
 fn measure() -> Result<()> {
     let chosen = std::env::var("AVAILABILITY_PARTS").ok();
-    for (name, part) in PARTS {
+    for (name, head, part) in PARTS {
         if chosen.as_ref().is_some_and(|it| !it.split(',').any(|it| it == name)) {
             continue;
         }
         let rows = part().ok_or("there are no hosts to measure with")?.join("\n");
         let text = format!(
-            "{}, etcd {ETCD}, Kubernetes {VERSION}; one run of each.\n\n{HEAD}\n{rows}\n",
+            "{}, etcd {ETCD}, Kubernetes {VERSION}; one run of each.\n\n{head}\n{rows}\n",
             machine()?
         );
         eprintln!("{text}");
@@ -78,9 +90,13 @@ fn measure() -> Result<()> {
     Ok(())
 }
 
+fn last_failure(lap: &Lap) -> String {
+    if lap.failed == 0 { String::new() } else { format!("{:.1} s", lap.last_failure) }
+}
+
 /// Formats a row. `exits` is `None` for work that restarts the controllers itself.
 fn cells(what: &str, Outcome { lap, cut, .. }: &Outcome, exits: Option<usize>) -> String {
-    let last = if lap.failed == 0 { String::new() } else { format!("{:.1} s", lap.last_failure) };
+    let last = last_failure(lap);
     let pauses = [lap.pauses.watches, lap.pauses.controller_manager, lap.pauses.scheduler];
     let pauses = pauses.map(|it| format!("{it:.1} s")).join(" | ");
     let exits = exits.map(|it| it.to_string()).unwrap_or_default();
@@ -131,6 +147,68 @@ fn stacked() -> Option<Vec<String>> {
     }
     let [holder, _] = trial.inject(Fault::PowerLoss, Role::VirtualIp, LONG_FAULT);
     rows.push(row("the holder of the virtual IP loses power", &holder));
+    Some(rows)
+}
+
+/// Measures kubelets and pods next to the clients outside. w1 uses the endpoint, and w2 has a proxy.
+fn nodes() -> Option<Vec<String>> {
+    let on = Stacked::with_nodes(Engine::Terraform, 5)?;
+    let node = |name: &str, host| json!({ name: { "address": on.lab().address(host) } });
+    let pools = json!({ "proxied": { "nodes": node("w2", 4), "api_proxy": {} } });
+    let arguments =
+        format!("node_pool = {}\nnodes = {}\nnode_pools = {pools}", pool(), node("w1", 3));
+    on.configure(&THREE, &[], &arguments);
+    on.at().apply();
+    on.install_pod_network();
+    let ([direct, pod], [proxied, _]) = (on.run_pod("w1", 3), on.run_pod("w2", 4));
+    let (topology, readiness) = (on.topology(&THREE, &THREE), on.readiness());
+    let mut trial = Trial::with_places(&topology, std::slice::from_ref(&pod));
+    let default = trial.inject(Fault::PowerLoss, Role::Follower, LONG_FAULT)[0].inside[0].clone();
+    drop(trial);
+
+    on.configure(&THREE, &[], &format!("{arguments}\nservice_through_load_balancer = true"));
+    on.at().apply();
+    let mut trial = Trial::with_places(&topology, &[direct, proxied, pod]);
+    let laps = |it: &Outcome| [std::slice::from_ref(&it.lap), &it.inside].concat();
+    let calm = laps(&trial.during("no fault", || thread::sleep(FAULT)));
+    let mut lose = |role| laps(&trial.inject(Fault::PowerLoss, role, LONG_FAULT)[0]);
+    let holder = topology.holder();
+    let others: Vec<_> =
+        THREE.into_iter().filter(|it| *it != holder).map(|it| lose(Role::Host(it))).collect();
+    let holder = lose(Role::VirtualIp);
+    assert_eq!(on.readiness(), readiness, "a node has become NotReady");
+
+    let line = |clients: &str, host: &str, lap: &Lap| {
+        let failed = if lap.writes == 0 {
+            String::new()
+        } else {
+            format!("{} of {}", lap.failed, lap.writes)
+        };
+        format!(
+            "| {clients} | {host} | {failed} | {} | {:.1} s |",
+            last_failure(lap),
+            lap.pauses.watches
+        )
+    };
+    let mut rows = Vec::new();
+    let names = [
+        "outside clients",
+        "a kubelet",
+        "a kubelet with `api_proxy`",
+        "a pod, with the Service through the load balancers",
+    ];
+    for (index, clients) in names.into_iter().enumerate() {
+        let worse = others
+            .iter()
+            .map(|it| &it[index])
+            .max_by(|a, b| a.pauses.watches.total_cmp(&b.pauses.watches))?;
+        rows.extend([
+            line(clients, "none", &calm[index]),
+            line("", "the holder of the virtual IP", &holder[index]),
+            line("", "another", worse),
+        ]);
+    }
+    rows.push(line("a pod, with the default Service", "another", &default));
     Some(rows)
 }
 

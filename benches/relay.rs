@@ -2,12 +2,13 @@
 //! serves as this command, because not every kernel has netem.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io;
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::AsFd as _;
-use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{env, thread};
+
+use harness::relay::forward;
 
 use crate::report::Result;
 
@@ -34,26 +35,4 @@ pub(crate) fn serve(address: &str, round_trip: Duration) -> Result<()> {
     // `Stdout` would buffer until the end of a line.
     let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     Ok(forward(stream, stdout, round_trip / 2)?)
-}
-
-/// Writes everything from `source` to `sink`, each piece `delay` after it was read. SSH's window limits what is in flight.
-fn forward(
-    mut source: impl Read + Send + 'static,
-    mut sink: impl Write,
-    delay: Duration,
-) -> io::Result<()> {
-    let (sender, in_flight) = mpsc::channel();
-    thread::spawn(move || {
-        let mut buffer = vec![0; 256 << 10];
-        while let Ok(count @ 1..) = source.read(&mut buffer) {
-            if sender.send((Instant::now() + delay, buffer[..count].to_vec())).is_err() {
-                return;
-            }
-        }
-    });
-    for (due, bytes) in in_flight {
-        thread::sleep(due.saturating_duration_since(Instant::now()));
-        sink.write_all(&bytes)?;
-    }
-    Ok(())
 }

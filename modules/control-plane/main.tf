@@ -63,6 +63,17 @@ resource "ha_etcd_cluster" "this" {
 
 locals {
   control_plane_nodes = var.control_plane_nodes == null ? keys(var.hosts) : tolist(var.control_plane_nodes)
+
+  # The addresses come from the variables, because the load balancer depends on the control plane.
+  load_balancer_endpoints = {
+    port = coalesce(var.load_balancer_port, local.endpoint_port)
+
+    addresses = (
+      var.load_balancer_bind_address != null ? [var.load_balancer_bind_address] :
+      var.virtual_ip != null ? [split("/", var.virtual_ip.address)[0]] :
+      [for name in var.load_balancer_nodes : coalesce(local.cluster_addresses[name], var.hosts[name].address)]
+    )
+  }
 }
 
 # Installs Kubernetes on new hosts while etcd is being set up. Local hosts gain nothing from that, and are left out.
@@ -130,6 +141,8 @@ resource "ha_control_plane" "this" {
   shutdown_delay            = var.shutdown_delay
   restart_triggers          = var.restart_triggers
 
+  service_endpoints = var.service_endpoints == null && var.service_through_load_balancer ? local.load_balancer_endpoints : var.service_endpoints
+
   audit_log          = var.audit_log
   encryption_at_rest = var.encryption_at_rest
   anonymous_paths    = var.anonymous_paths
@@ -189,6 +202,7 @@ resource "ha_control_plane" "this" {
       var.extra_sans,
       var.control_plane_certificates.extra_sans,
       var.additional_virtual_ips == null ? [] : [for it in var.additional_virtual_ips : split("/", it.address)[0]],
+      anytrue([for it in local.pool_settings : it.api_proxy != null]) ? ["127.0.0.1", "localhost"] : [],
     )
   })
 
@@ -355,6 +369,7 @@ resource "ha_node_pool" "this" {
   kubelet         = local.pool_settings[each.key].kubelet
   packages        = local.pool_settings[each.key].packages
   image_archives  = local.pool_settings[each.key].image_archives
+  api_proxy       = local.pool_settings[each.key].api_proxy
 
   container_runtime = local.pool_settings[each.key].container_runtime == null ? null : {
     version             = local.pool_runtimes[each.key].version

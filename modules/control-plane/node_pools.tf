@@ -33,7 +33,7 @@ locals {
 locals {
   inherited_settings = [
     "version", "cloud_provider", "startup_taints", "max_unavailable", "drain", "drain_on_destroy", "kubelet", "container_runtime",
-    "packages", "image_archives", "timeouts",
+    "packages", "image_archives", "api_proxy", "timeouts",
   ]
 
   own_settings = {

@@ -478,6 +478,24 @@ variable "metrics" {
   default     = null
 }
 
+variable "service_through_load_balancer" {
+  description = "Sends the Service `kubernetes` through the load balancers in `load_balancer_nodes`, so that pods [find a working API server](../../docs/guides/failover.md#pods) as quickly as other clients. Network policies must then allow the load balancers' addresses. A change restarts the API servers, one at a time."
+  type        = bool
+  default     = false
+  nullable    = false
+
+  validation {
+    condition     = !var.service_through_load_balancer || length(var.load_balancer_nodes) != 0
+    error_message = "`service_through_load_balancer` requires `load_balancer_nodes`. For a load balancer of your own, set `service_endpoints` instead."
+  }
+}
+
+variable "service_endpoints" {
+  description = "IP addresses and port of your own load balancer, to which the Service `kubernetes` then leads. It takes precedence over `service_through_load_balancer`."
+  type        = object({ addresses = list(string), port = number })
+  default     = null
+}
+
 variable "restart_triggers" {
   description = "Arbitrary values. Adding, changing or removing one restarts the API servers, controller managers and schedulers, one host at a time."
   type        = map(string)
@@ -861,6 +879,7 @@ variable "node_pool" {
     image_archives   = optional(map(string))
     network_addons   = optional(bool)
     kube_proxy       = optional(bool)
+    api_proxy        = optional(object({ port = optional(number) }))
     timeouts         = optional(object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) }))
 
     kubelet = optional(object({
@@ -907,7 +926,7 @@ variable "node_pools" {
   validation {
     condition = try(length(setsubtract(flatten([for pool in var.node_pools : keys(pool)]), [
       "nodes", "labels", "taints", "version", "cloud_provider", "startup_taints", "max_unavailable", "drain", "drain_on_destroy",
-      "kubelet", "container_runtime", "packages", "image_archives", "timeouts",
+      "kubelet", "container_runtime", "packages", "image_archives", "api_proxy", "timeouts",
     ])) == 0, true)
     error_message = "A pool in `node_pools` has an unknown attribute. Use `nodes` and the attributes of `node_pool`, except `registry`, `network_addons` and `kube_proxy`, which can only be set there."
   }

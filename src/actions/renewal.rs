@@ -48,11 +48,11 @@ impl Renewal<'_> {
 }
 
 impl Change {
-    /// Marks valid certificates as due if the service needs a change, because the step that issues certificates also sets up the
-    /// service.
-    pub(super) fn judge(&self, certificates: Certificates) -> Certificates {
-        match (self, certificates) {
-            (Self::Install { .. } | Self::Remove { .. }, Certificates::Good) => Certificates::Due,
+    /// Returns `outdated` for valid certificates if the service needs a change, because the step that issues certificates also sets up
+    /// the service.
+    pub(super) fn judge(&self, certificates: Certificates, outdated: Certificates) -> Certificates {
+        match certificates {
+            Certificates::Good | Certificates::Due if self.is_needed() => outdated,
             _ => certificates,
         }
     }

@@ -21,6 +21,7 @@ mod refresh;
 mod removal;
 mod replacement;
 mod rotations;
+mod service_endpoints;
 mod serving;
 mod shared_ca;
 mod spec;

@@ -76,7 +76,7 @@ impl HostResource for NodePool {
     const NAME: &'static str = "ha_node_pool";
     const KIND: &'static str = KIND;
     const DISPLAY_NAME: &'static str = "node pool";
-    const CREATE_LEFTOVERS: &'static str = "`kubelet.service` and `containerd.service` in /etc/systemd/system, /etc/kubelet, the registry credentials in /etc/containerd/certs.d and /var/lib/kubelet/config.json, and the record of the pool in /var/lib/ha-agent/records on each host, and its Node objects";
+    const CREATE_LEFTOVERS: &'static str = "`kubelet.service`, `containerd.service` and `kube-api-proxy.service` in /etc/systemd/system, /etc/kubelet, the registry credentials in /etc/containerd/certs.d and /var/lib/kubelet/config.json, and the record of the pool in /var/lib/ha-agent/records on each host, and its Node objects";
     const DESTROY_CONSEQUENCE: Option<&'static str> =
         Some("all pods on its nodes would be stopped");
     type Model = NodePoolModel;
@@ -104,9 +104,11 @@ impl HostResource for NodePool {
         &mut model.drift
     }
 
-    /// Also copies `control_plane.hosts`, because the connection settings of the control plane's hosts do not affect any node.
+    /// Also copies `control_plane.hosts`, because the control plane's hosts affect no node, unless it has a proxy for the API.
     fn with_recorded(from: &NodePoolModel, mut of: NodePoolModel) -> NodePoolModel {
-        if let (Value::Known(now), Value::Known(it)) = (&from.control_plane, &mut of.control_plane)
+        if from.proxied_servers() == of.proxied_servers()
+            && let (Value::Known(now), Value::Known(it)) =
+                (&from.control_plane, &mut of.control_plane)
         {
             it.hosts = now.hosts.clone();
         }

@@ -202,13 +202,19 @@ async fn plans_only_units_of_control_plane() {
     plans_only_units("ha_control_plane", &units, Some(LACKS_PROXY)).await;
 }
 
-/// While the HAProxy version is unknown, the rendered configuration equals the captured one. The only drift is the missing process.
+/// The captured host has no monitor, and its process does not exist.
 #[tokio::test(start_paused = true)]
-async fn keeps_files_of_load_balancer() {
+async fn plans_only_monitor_of_load_balancer() {
     let hosts = Captured::new();
     let (mut terraform, config) = terraform("ha_load_balancer");
     terraform.has_empty_plan(&hosts, Some(&config)).await;
-    assert_eq!(drift(&terraform), ["front: haproxy-front.service does not answer"]);
+    assert_eq!(
+        drift(&terraform),
+        [
+            "front: the load balancer has no monitor yet",
+            "front: haproxy-front.service does not answer"
+        ]
+    );
 }
 
 /// The first release wrote the object store credentials on hosts that have the backup's record. The provider treats that file as its

@@ -434,6 +434,7 @@ fn spec() -> Spec {
         endpoint: "api.example.test:6443".parse().unwrap(),
         etcd: Etcd { endpoints: Vec::new(), generation: 0 },
         route: planner::control_plane::Route::Direct,
+        service_endpoints: [].into(),
         restart_triggers: BTreeMap::new(),
         etcd_prefix: "/registry".parse().unwrap(),
         nodes: BTreeMap::new(),

@@ -1,5 +1,8 @@
 //! What real Kubernetes clients see while an etcd member or a host fails, and during planned work.
 
+mod nodes;
+mod service;
+
 use std::time::Duration;
 
 use harness::engine::Engine;

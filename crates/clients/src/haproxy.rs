@@ -14,6 +14,8 @@ const LIMIT: Duration = Duration::from_secs(3);
 const MAX_RESPONSE_BYTES: u64 = 4 << 20;
 /// Flags for maintenance and draining that an administrator has forced (`SRV_ADMF_*` in `include/haproxy/server-t.h`).
 const BY_ORDER: u32 = 0x01 | 0x08;
+/// The flag of an enabled health check (`CHK_ST_ENABLED` in `include/haproxy/check-t.h`).
+const CHECKED: u32 = 0x04;
 
 /// Status of a running HAProxy process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,6 +28,7 @@ pub struct Status {
 
 /// A backend server.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Server {
     /// Address of the server.
     pub endpoint: SocketAddr,
@@ -33,6 +36,10 @@ pub struct Server {
     pub is_up: bool,
     /// True if an admin command has put the server into maintenance or drain mode.
     pub is_drained: bool,
+    /// True if the server has the weight 0, so that it receives no new connections.
+    pub is_withheld: bool,
+    /// True unless an admin command has disabled the health checks.
+    pub is_checked: bool,
     /// Number of current sessions.
     pub sessions: u64,
     /// Status as HAProxy shows it, such as `UP`, `DOWN 1/2` or `DRAIN`.
@@ -89,6 +96,10 @@ fn read(text: &str) -> Option<Status> {
             // 0 is stopped; 1 and 2 are starting and running.
             is_up: matches!(of("srv_op_state")?, "1" | "2"),
             is_drained: order & BY_ORDER != 0,
+            is_withheld: of("srv_uweight") == Some("0"),
+            is_checked: of("srv_check_state")
+                .and_then(|it| it.parse::<u32>().ok())
+                .is_none_or(|it| it & CHECKED != 0),
             sessions: counted.get("scur")?.parse().ok()?,
             state: (*counted.get("status")?).to_owned(),
             last_check: (*counted.get("check_status")?).to_owned(),
@@ -122,9 +133,9 @@ Pid: 17760
 description: 0123
 
 1
-# be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state srv_check_status srv_port
-3 back 1 cp1 127.0.0.1 0 0 8 6443
-3 back 2 cp2 2001:db8::1 2 8 6 6443
+# be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state srv_uweight srv_check_state srv_port
+3 back 1 cp1 127.0.0.1 0 0 1 6 6443
+3 back 2 cp2 2001:db8::1 2 8 0 2 6443
 
 # pxname,svname,qcur,scur,status,check_status
 back,cp1,0,0,DOWN,L4CON
@@ -141,6 +152,8 @@ back,cp2,0,17,DRAIN,L7OK
                 endpoint: endpoint.parse().unwrap(),
                 is_up,
                 is_drained,
+                is_withheld: is_drained,
+                is_checked: !is_drained,
                 sessions,
                 state: state.to_owned(),
                 last_check: check.to_owned(),

@@ -5,6 +5,7 @@
 //! without the reader does not compile.
 
 pub mod backup;
+pub mod balancer;
 pub mod consumers;
 pub mod defragmentation;
 pub mod disk;

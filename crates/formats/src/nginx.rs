@@ -7,47 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 
-use serde::{Deserialize, Serialize};
-
-/// Prefix of the comment line that holds the [`Checks`]. They are part of the file, so that restoring an older file also restores its
-/// checks.
-const CHECKS: &str = "# Health checks: ";
-
 /// Server parameters that make Nginx skip a backend for one second after a failed connection. This covers the time until the agent marks
 /// a dead backend.
 const SERVER: &str = " max_fails=1 fail_timeout=1s";
 
 /// First line of the status report. It makes the report a valid answer to an HTTP liveness check as well.
 const ALIVE: &str = "HTTP/1.0 200 OK";
-
-/// Health check settings for backends. Times are in milliseconds.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Checks {
-    /// Page to request. With `None`, a successful connection is enough.
-    pub page: Option<Page>,
-    /// Time between two checks.
-    pub interval: u64,
-    /// Time between two checks while the state of a backend is in doubt.
-    pub fast_interval: u64,
-    /// Timeout for the connection, and for the response.
-    pub timeout: u64,
-    /// Number of consecutive failures that take a backend out of service.
-    pub fall: u8,
-    /// Number of consecutive successes that put a backend back into service.
-    pub rise: u8,
-}
-
-/// A page that is requested over TLS and must return status 200.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Page {
-    /// Path on the host of the trusted CA certificates.
-    #[serde(rename = "authority")]
-    pub ca: String,
-    /// The name in the certificate of every backend.
-    pub server_name: String,
-    /// URL path of the page.
-    pub path: String,
-}
 
 /// Status report of a running Nginx.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,20 +23,6 @@ pub struct Status {
     pub listens: Vec<SocketAddr>,
     /// Address of each backend and whether its checks succeed, by backend name.
     pub backends: BTreeMap<String, (SocketAddr, bool)>,
-}
-
-impl Checks {
-    /// Renders the checks as a comment line of the configuration file.
-    pub fn line(&self) -> String {
-        // Serialising these fields cannot fail.
-        format!("{CHECKS}{}\n", serde_json::to_string(self).unwrap_or_default())
-    }
-
-    /// Reads the checks from a configuration file. Returns `None` if it has none.
-    pub fn of(config: &str) -> Option<Self> {
-        let line = config.lines().find_map(|it| it.strip_prefix(CHECKS))?;
-        serde_json::from_str(line).ok()
-    }
 }
 
 /// Renders the `server` directive for a backend.
@@ -216,20 +167,6 @@ mod tests {
             .replace("unix:/run/s", "127.0.0.2:1");
         assert_eq!(checkable(&config()), expected);
         assert_eq!(listens(""), []);
-    }
-
-    #[test]
-    fn reads_own_checks() {
-        let page = Page {
-            ca: "/etc/ca.crt".to_owned(),
-            server_name: "kubernetes".to_owned(),
-            path: "/readyz".to_owned(),
-        };
-        let (interval, fast_interval, timeout, fall, rise) = (500, 250, 300, 2, 3);
-        let checks = Checks { page: Some(page), interval, fast_interval, timeout, fall, rise };
-        let config = format!("# a\n{}{}", checks.line(), config());
-        assert_eq!(Checks::of(&config), Some(checks));
-        assert_eq!(Checks::of(&self::config()), None);
     }
 
     #[test]

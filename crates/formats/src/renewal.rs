@@ -27,7 +27,7 @@ pub struct Settings {
     pub approver: Option<Approver>,
 }
 
-/// Settings with which a control plane node approves the serving certificates of kubelets.
+/// Settings with which a control plane node approves the serving certificates of kubelets, and does its other work in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approver {
     /// Address of the node's own API server.
@@ -39,6 +39,21 @@ pub struct Approver {
     /// The DNS names of `serving_certificates`, which may begin with `*.`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub serving_names: Vec<String>,
+    /// The address of the cluster's DNS Service, by which the host tests whether it reaches Services. `None` on a local host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns: Option<SocketAddr>,
+    /// `None` if the API servers publish their own addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceEndpoints>,
+}
+
+/// The addresses that a control plane node publishes for the Service `kubernetes`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceEndpoints {
+    /// The addresses of the load balancers, all with the same port.
+    pub balancers: Vec<SocketAddr>,
+    /// The addresses of all API servers, which are published while no load balancer answers.
+    pub servers: Vec<SocketAddr>,
 }
 
 /// Returns the directory of the newest CA. During a rotation, that CA differs from the one in `directory`.

@@ -1,9 +1,14 @@
-//! Shutdown and logging for the subcommands that run as services.
+//! Shutdown, logging and small files for the subcommands that run as services.
+#![expect(clippy::disallowed_methods, reason = "reads and writes the files of services")]
 
+use std::fs;
 use std::io::{self, Write as _};
+use std::path::Path;
 
+use serde::de::DeserializeOwned;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::spawn_blocking;
 
 /// Runs `work` until it finishes or SIGTERM arrives. Does not wait for blocking tasks that are still running.
 pub(crate) fn run(work: impl Future<Output = ()>) -> io::Result<()> {
@@ -25,4 +30,32 @@ pub(crate) fn log(text: &str) {
         // If standard error is closed, the line is lost.
         let _ = writeln!(io::stderr(), "{}", text.trim());
     }
+}
+
+/// Logs a recurring failure once. `logged` is the previous failure, if there was no success since.
+pub(crate) fn log_once(logged: &mut Option<String>, failure: Option<String>) {
+    if let Some(text) = failure.as_ref().filter(|_| failure != *logged) {
+        log(text);
+    }
+    *logged = failure;
+}
+
+/// Runs `work` on another thread, so that a stalled disk does not stop the service.
+pub(crate) async fn in_background<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    spawn_blocking(work).await?
+}
+
+pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
+    let parsed = fs::read(path).and_then(|it| Ok(serde_json::from_slice(&it)?));
+    parsed.map_err(|it| io::Error::other(format!("cannot read {}: {it}", path.display())))
+}
+
+/// Replaces a file in one step.
+pub(crate) fn write(path: &Path, content: &[u8]) -> io::Result<()> {
+    let new = path.with_extension("new");
+    fs::write(&new, content)?;
+    fs::File::open(&new)?.sync_all()?;
+    fs::rename(new, path)
 }

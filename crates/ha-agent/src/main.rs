@@ -10,14 +10,16 @@
 
 mod artifacts;
 mod backup;
+mod balancer;
+mod cluster;
 mod daemon;
 mod defragmentation;
 mod error;
 mod facts;
 mod files;
 mod keepalived;
+mod monitor;
 mod network;
-mod nginx;
 mod options;
 mod packages;
 mod pki;

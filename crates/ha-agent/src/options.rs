@@ -24,6 +24,7 @@ usage: ha-agent serve --nonce TEXT [--root DIRECTORY] [--binaries DIRECTORY] [--
        ha-agent renew-certificates SETTINGS [ROOT]
        ha-agent defragment SETTINGS [ROOT]
        ha-agent etcd-proxy SETTINGS-FILE STATE-DIRECTORY
+       ha-agent api-proxy SETTINGS-FILE PORT
        ha-agent --version
 
 The provider starts this program. It is not meant to be run by hand.
@@ -39,15 +40,16 @@ pub(super) enum Subcommand {
     AwaitAddress(IpAddr),
     Follow(Follow),
     /// Replace this process with Nginx.
-    Nginx(Nginx),
-    /// Run health checks on the backends of Nginx.
-    CheckBackends(Nginx),
+    Nginx(Balancer),
+    /// Monitor the backends of a load balancer.
+    CheckBackends(Balancer),
     Backup(BackupDaemon),
     /// Renew certificates, optionally below the root directory of a local host.
     Renew(Box<formats::renewal::Settings>, Option<PathBuf>),
     /// Defragment the etcd member on a schedule, optionally below the root directory of a local host.
     Defragment(Box<formats::defragmentation::Settings>, Option<PathBuf>),
     EtcdProxy(EtcdProxy),
+    ApiProxy(ApiProxy),
     Version,
 }
 
@@ -89,7 +91,7 @@ pub(super) struct Follow {
 
 /// Arguments of `nginx` and `check-backends`. Paths already include the root directory of a local host.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Nginx {
+pub(super) struct Balancer {
     /// Configuration file that lists all backends.
     pub(super) config: PathBuf,
     /// Runtime directory.
@@ -111,6 +113,15 @@ pub(super) struct EtcdProxy {
     pub(super) settings: PathBuf,
     /// The directory in which the proxy stores the members that etcd has reported.
     pub(super) state: PathBuf,
+}
+
+/// Arguments of `api-proxy`, which connects a node to the API servers.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct ApiProxy {
+    /// The settings file.
+    pub(super) settings: PathBuf,
+    /// The port on the loopback interface.
+    pub(super) port: u16,
 }
 
 /// Arguments of `serve`, which answers the provider's calls.
@@ -142,8 +153,8 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Sub
             let (program, arguments) = (arguments.next()?.into(), arguments.collect());
             return Some(Subcommand::Follow(Follow { address, program, arguments }));
         }
-        "nginx" => return nginx(arguments).map(Subcommand::Nginx),
-        "check-backends" => return nginx(arguments).map(Subcommand::CheckBackends),
+        "nginx" => return balancer(arguments).map(Subcommand::Nginx),
+        "check-backends" => return balancer(arguments).map(Subcommand::CheckBackends),
         "backup" => return backup_daemon(arguments).map(Subcommand::Backup),
         "renew-certificates" => {
             let settings = serde_json::from_str(arguments.next()?.to_str()?).ok()?;
@@ -157,6 +168,14 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Sub
             let (settings, state) = (arguments.next()?.into(), arguments.next()?.into());
             let proxy = Subcommand::EtcdProxy(EtcdProxy { settings, state });
             return arguments.next().is_none().then_some(proxy);
+        }
+        "api-proxy" => {
+            let (settings, port) =
+                (arguments.next()?.into(), arguments.next()?.to_str()?.parse().ok()?);
+            return arguments
+                .next()
+                .is_none()
+                .then_some(Subcommand::ApiProxy(ApiProxy { settings, port }));
         }
         "launch" => {
             let mut number = || arguments.next()?.into_string().ok();
@@ -220,7 +239,7 @@ fn backup_daemon(mut arguments: impl Iterator<Item = OsString>) -> Option<Backup
     is_root(root.as_ref()).then_some(BackupDaemon { root, settings: settings? })
 }
 
-fn nginx(mut arguments: impl Iterator<Item = OsString>) -> Option<Nginx> {
+fn balancer(mut arguments: impl Iterator<Item = OsString>) -> Option<Balancer> {
     let (mut config, mut run) = (None, None);
     while let Some(name) = arguments.next() {
         let value = Some(PathBuf::from(arguments.next()?));
@@ -230,7 +249,7 @@ fn nginx(mut arguments: impl Iterator<Item = OsString>) -> Option<Nginx> {
             _ => return None,
         }
     }
-    Some(Nginx { config: config?, run: run? })
+    Some(Balancer { config: config?, run: run? })
 }
 
 fn probed(mut arguments: impl Iterator<Item = OsString>) -> Option<Probe> {
@@ -309,7 +328,7 @@ mod tests {
         };
         let line = "follow-address 10.0.0.100 /bin/x --run";
         assert_eq!(given(line), Some(Subcommand::Follow(follow)));
-        let nginx = || Nginx { config: "/etc/x".into(), run: "/run/x".into() };
+        let nginx = || Balancer { config: "/etc/x".into(), run: "/run/x".into() };
         let (nginx, watched) = (Subcommand::Nginx(nginx()), Subcommand::CheckBackends(nginx()));
         assert_eq!(given("nginx --config /etc/x --run /run/x"), Some(nginx));
         assert_eq!(given("check-backends --run /run/x --config /etc/x"), Some(watched));

@@ -15,7 +15,7 @@ use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::options::{self, Options, Subcommand, USAGE};
-use super::{backup, nginx, supervise};
+use super::{backup, balancer, supervise};
 use crate::files::path_handle::Root;
 use crate::keepalived::{address_hook, probe};
 use crate::server::change::Host;
@@ -44,8 +44,8 @@ pub(super) fn run() -> ExitCode {
         Some(Subcommand::Probe(args)) => probe::probe(&args),
         Some(Subcommand::AwaitAddress(address)) => probe::await_address(address),
         Some(Subcommand::Follow(args)) => address_hook::follow(&args),
-        Some(Subcommand::Nginx(args)) => Err(nginx::start(&args)),
-        Some(Subcommand::CheckBackends(args)) => nginx::watch(&args),
+        Some(Subcommand::Nginx(args)) => Err(balancer::start_nginx(&args)),
+        Some(Subcommand::CheckBackends(args)) => balancer::monitor(&args),
         Some(Subcommand::Backup(args)) => backup::stay(&args),
         Some(Subcommand::Renew(settings, root)) => {
             crate::pki::renew_certificates(&settings, root.as_deref())
@@ -54,6 +54,7 @@ pub(super) fn run() -> ExitCode {
             crate::defragmentation::run(&settings, root.as_deref())
         }
         Some(Subcommand::EtcdProxy(args)) => crate::proxy::run_for_etcd(&args),
+        Some(Subcommand::ApiProxy(args)) => crate::proxy::run_for_api(&args),
         Some(Subcommand::Version) => {
             writeln!(io::stdout(), "ha-agent {} format {FORMAT}", env!("CARGO_PKG_VERSION"))
         }

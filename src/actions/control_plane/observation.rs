@@ -326,7 +326,7 @@ fn assemble(
         installed,
         parts: parts.try_into().unwrap_or([Part::ABSENT; 3]),
         previous: raw.host_state.previous(),
-        certificates: renewal.judge(raw.judge(&pki, copies)),
+        certificates: renewal.judge(raw.judge(&pki, copies), run_config.desired.outdated_renewal()),
     };
     let accounts = raw.key(&layout.pki("sa.key"));
     Ok(HostObservation {

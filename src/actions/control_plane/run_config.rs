@@ -77,7 +77,9 @@ impl RunConfig {
             own => layout.ca(own),
         };
         let lifetime = self.certificates.renewal_lifetime(layout.placement.is_local);
-        let serving = self.desired.serving_certificates.iter();
+        let desired = &self.desired;
+        let serving = desired.serving_certificates.iter();
+        let dns = desired.service_cidrs.first().map(|it| (it.dns_address(), 53).into());
         let settings = lifetime.map(|lifetime| renewal::Settings {
             lock: record_name(&self.own.claim),
             lifetime,
@@ -92,6 +94,13 @@ impl RunConfig {
                 pki: self.cas().directory,
                 group: super::ADMINISTRATORS.to_owned(),
                 serving_names: serving.flat_map(|it| it.names.clone()).collect(),
+                dns: dns.filter(|_| !layout.placement.is_local),
+                service: (!desired.service_endpoints.is_empty()).then(|| {
+                    renewal::ServiceEndpoints {
+                        balancers: desired.service_endpoints.iter().copied().collect(),
+                        servers: desired.nodes.values().map(|it| desired.socket(*it)).collect(),
+                    }
+                }),
             }),
         });
         let of = format!("kubernetes-{}", self.desired.name);

@@ -281,7 +281,7 @@ pub(super) async fn observe(
             .then(|| running(&host_state, layout, run_config, runs_version))
             .flatten(),
         certificates: if ca_rotation.is_synced && (has_copy || 0 < ca_rotation.ring.revision) {
-            renewal.judge(judge(&pki, &specs))
+            renewal.judge(judge(&pki, &specs), Certificates::Due)
         } else {
             Certificates::Missing
         },

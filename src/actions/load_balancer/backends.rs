@@ -1,13 +1,19 @@
 //! Runtime changes to the backends of HAProxy, made through its admin socket.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
 use clients::haproxy::order;
+use formats::balancer::Report;
 use host::HostError;
 use host::messages::service_request::Action;
 use planner::load_balancer::{BACKEND_SECTION, server};
 use planner::name::Name;
 
+use super::peers;
 use super::perform::LockedNode;
 use super::start::act;
+use crate::actions::health::retry_until;
 
 /// Sends runtime commands to HAProxy's admin socket, and returns its output.
 async fn send_commands(it: &LockedNode, commands: &str) -> Result<String, HostError> {
@@ -47,12 +53,25 @@ async fn change_backends(
     Ok(())
 }
 
+/// Returns the backends that the monitor withholds, once it has asked the hosts of all backends, or after a moment.
+async fn withheld(it: &LockedNode) -> Result<BTreeSet<SocketAddr>, HostError> {
+    let is_complete = |read: &Result<Option<Report>, _>| match read {
+        Ok(Some(report)) => it.desired.backends.values().all(|at| report.asked.contains(at)),
+        _ => true,
+    };
+    let report =
+        retry_until(async || peers::report(&it.host, it.layout.files()).await, is_complete).await?;
+    Ok(report.unwrap_or_default().withheld)
+}
+
 pub(super) async fn add_backends(it: &LockedNode, names: &[Name]) -> Result<(), HostError> {
+    let withheld = withheld(it).await?;
     let command = |name: &Name| {
         let endpoint = it.desired.backends.get(name)?;
         let line = server(&it.desired, name, *endpoint, it.layout.program_files());
+        let weight = if withheld.contains(endpoint) { " weight 0" } else { "" };
         Some(format!(
-            "add server {BACKEND_SECTION}/{line};enable health {BACKEND_SECTION}/{name};enable server {BACKEND_SECTION}/{name}"
+            "add server {BACKEND_SECTION}/{line}{weight};enable health {BACKEND_SECTION}/{name};enable server {BACKEND_SECTION}/{name}"
         ))
     };
     let command = |name: &Name| command(name).unwrap_or_default();

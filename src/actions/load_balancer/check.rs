@@ -4,17 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use clients::haproxy::{Server, Status};
+use formats::balancer::Report;
 use host::messages::{FactsRequest, Unit};
 use host::{Host, HostError};
 use planner::health::{Activity, Fault, Health, Problem};
-use planner::load_balancer::{Engine, Files, fault};
+use planner::load_balancer::{Engine, Files, fault, proxy_units};
 use planner::name::ClusterName;
 use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
 use super::layout::{engine_units, hook_unit, keepalived_unit};
 use super::proxy_status::answer;
-use super::{KIND, LOG_LINES};
+use super::{KIND, LOG_LINES, peers};
 use crate::actions::health::{Services, check_hosts, retry_until};
 use crate::engine::Fleet;
 
@@ -39,6 +40,9 @@ struct Node {
     /// The backends as the proxy sees them. Empty if it does not answer.
     backends: BTreeMap<String, Server>,
     virtual_ip: Option<IpAddr>,
+    monitor_unit: String,
+    /// The report of the monitor. `None` unless it runs.
+    report: Option<Report>,
 }
 
 /// Lists the units of both engines and of the virtual IP.
@@ -56,6 +60,7 @@ pub(in crate::actions) async fn check(fleet: &Fleet, name: &ClusterName, by: Ins
         .await;
     health.problems.extend(nodes.values().flat_map(|it| it.problems.clone()));
     health.advice.extend(nodes.values().flat_map(|it| it.pending_restarts.clone()));
+    health.advice.extend(monitor_advice(&nodes));
     if let Some(address) = nodes.values().find_map(|it| it.virtual_ip) {
         let holders =
             retry_until(async || holders(fleet, &health, address).await, |it| it.len() == 1);
@@ -95,12 +100,10 @@ async fn check_node(
     // During a change of engine the record is written last, so it may still name the old engine.
     let runs = |it| services.state(&engine_units(it, name)[0]).activity == Activity::Running;
     let engine = if runs(recorded.other()) { recorded.other() } else { recorded };
-    let mut units = engine_units(engine, name);
-    let proxy_unit = units.remove(0);
+    let [proxy_unit, monitor_unit] = proxy_units(engine, name).map(|it| format!("{it}.service"));
     let virtual_ip = applied.virtual_ip.as_ref();
     let virtual_ip = virtual_ip.and_then(|it| it.address.split('/').next()?.parse().ok());
     let keepalived = keepalived_unit(name);
-    units.extend(virtual_ip.map(|_| keepalived.clone()));
 
     let ask = async || Some(answer(host, engine, &Files::new(name, "", false).ok()?).await?.0);
     let is_settled = |status: &Option<Status>| {
@@ -109,16 +112,29 @@ async fn check_node(
     let probe = async || retry_until(ask, is_settled).await.ok_or(Fault::NoAnswer);
     let others = async {
         let mut problems = services.check_if_installed(&hook_unit(name)).await?.problems;
-        for unit in &units {
-            problems.extend(services.check_process(unit).await?.problems);
+        // An HAProxy that an earlier provider version has set up works without a monitor.
+        let monitor = match engine {
+            Engine::Haproxy => services.check_if_installed(&monitor_unit).await?,
+            Engine::Nginx => services.check_process(&monitor_unit).await?,
+        };
+        problems.extend(monitor.problems);
+        if virtual_ip.is_some() {
+            problems.extend(services.check_process(&keepalived).await?.problems);
         }
-        Ok(problems)
+        Ok((problems, monitor.answer.is_some()))
     };
-    let (proxy, mut problems) = tokio::try_join!(services.check(&proxy_unit, probe), others)?;
+    let (proxy, (mut problems, has_monitor)) =
+        tokio::try_join!(services.check(&proxy_unit, probe), others)?;
 
-    // Without a proxy, keepalived is meant to be in its FAULT state.
+    let report = match Files::new(name, "", false) {
+        Ok(files) if has_monitor => peers::report(host, &files).await?,
+        _ => None,
+    };
+
+    // Without a proxy, or while the node yields the virtual IP, keepalived is meant to be in its FAULT state.
+    let yields = report.as_ref().is_some_and(|it| it.yields);
     let is_running = !problems.iter().any(|it| it.service == keepalived && it.fault.is_outage());
-    if virtual_ip.is_some() && proxy.answer.is_some() && is_running {
+    if virtual_ip.is_some() && proxy.answer.is_some() && is_running && !yields {
         let reason = async || fault(&host.logs(&keepalived, LOG_LINES).await.ok()?);
         let log = retry_until(reason, Option::is_none).await;
         let problem = Problem::new(key, &keepalived, Fault::VrrpFault);
@@ -132,7 +148,27 @@ async fn check_node(
     let pending_restarts = outdated
         .map(|it| Problem::new(key, &it.name, Fault::RestartPending(it.replaced_file.clone())))
         .collect();
-    Ok(Node { problems, pending_restarts, proxy_unit, backends, virtual_ip })
+    Ok(Node { problems, pending_restarts, proxy_unit, backends, virtual_ip, monitor_unit, report })
+}
+
+/// Lists the running monitors that cannot talk to each other, and the backends that get no new clients.
+fn monitor_advice(nodes: &BTreeMap<String, Node>) -> Vec<Problem> {
+    let (mut advice, mut withheld) = (Vec::new(), BTreeSet::new());
+    for (key, node) in nodes {
+        let Some(report) = &node.report else { continue };
+        let runs = |peer: &String| nodes.get(peer).is_some_and(|it| it.report.is_some());
+        let silent = report.silent_peers.iter().filter(|it| runs(it.0));
+        let silent = silent
+            .map(|(peer, detail)| Fault::SilentPeer { peer: peer.clone(), detail: detail.clone() });
+        // All nodes usually withhold the same backends, so each is reported once.
+        let backends = node
+            .backends
+            .iter()
+            .filter(|(name, it)| report.withheld.contains(&it.endpoint) && withheld.insert(*name));
+        let faults = silent.chain(backends.map(|it| Fault::Withholds(it.0.clone())));
+        advice.extend(faults.map(|it| Problem::new(key, &node.monitor_unit, it)));
+    }
+    advice
 }
 
 /// Returns true if a backend is down but may pass its next health checks. A backend on a host that does not answer will not.

@@ -109,7 +109,7 @@ impl HostFacts<'_> {
         }
     }
 
-    /// Returns an auxiliary unit of the engine that is not running. Only Nginx has one, its backend checker.
+    /// Returns the unit of the engine's monitor if that is not running.
     pub(super) fn stopped_auxiliary_unit(&self) -> Option<String> {
         let units = self.layout.units(self.layout.engine()).into_iter();
         units.skip(1).find(|it| self.unit(it) != State::Alive)

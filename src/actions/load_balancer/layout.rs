@@ -2,10 +2,12 @@
 
 use std::net::SocketAddr;
 
+use formats::balancer::Peers;
 use formats::service::{self, Definition, Service};
 use planner::load_balancer::{
     Desired, Engine, Files, Interface, Network, Placement, Protocol, Proxy, Versions,
-    address_change, change_unit, keepalived, proxy, proxy_services, proxy_unit, proxy_units, vrrp,
+    address_change, change_unit, keepalived, peers, proxy, proxy_services, proxy_unit, proxy_units,
+    vrrp,
 };
 use planner::name::{ClusterName, Name, TextError};
 
@@ -54,9 +56,9 @@ pub(super) struct Wanted {
     pub(super) needrestart: Option<File>,
     /// The interface for the virtual IP.
     pub(super) interface: Option<Interface>,
-    /// True if keepalived or Nginx needs the permanently installed agent binary.
-    pub(super) needs_probe: bool,
-    /// The path of that agent binary.
+    /// The settings with which the monitor talks to the other nodes. [`share_key`](super::peers::share_key) sets their key.
+    pub(super) peers: Option<Peers>,
+    /// The path of the permanently installed agent binary.
     pub(super) probe: String,
 }
 
@@ -214,7 +216,7 @@ impl HostLayout {
             let path = format!("/etc/systemd/system/{}", definition.unit());
             Some(file(path, service::render_inline(&definition)))
         };
-        let proxy = proxy(desired, &self.placement, versions, &self.program_files);
+        let proxy = proxy(desired, &self.placement, &self.program_files);
         let ca = match &desired.check.protocol {
             Protocol::Https { ca, .. } => Some(file(self.files.ca(ca), ca.pem().to_owned())),
             Protocol::Tcp => None,
@@ -237,7 +239,7 @@ impl HostLayout {
         let config = file(self.files.proxy(self.engine), proxy.text.clone());
         let is_given = self.engine == Engine::Nginx && desired.virtual_ip.is_some();
         let listens = is_given.then(|| desired.binds(&self.placement));
-        let needs_probe = self.engine == Engine::Nginx || moves.is_some();
+        let peers = moves.as_ref().and_then(|_| peers(desired, &self.key));
         let vrrp = moves;
         Some(Wanted {
             proxy,
@@ -249,7 +251,7 @@ impl HostLayout {
             hook,
             needrestart: None,
             interface,
-            needs_probe,
+            peers,
             probe: self.files.probe(),
         })
     }

@@ -14,6 +14,7 @@ mod fake_nginx;
 mod host_facts;
 mod layout;
 mod observation;
+mod peers;
 mod perform;
 pub(super) mod preinstall;
 mod proxy_status;
@@ -31,6 +32,7 @@ use planner::load_balancer::{
     Facts, NetworkConflicts, Node, Observed, Process, Refusal, Step, fault, leave, next,
 };
 use planner::name::Name;
+use sha256::hex;
 use tokio::time::Instant;
 
 pub(super) use self::check::{check, units};
@@ -39,6 +41,7 @@ pub use self::layout::HostLayout;
 pub use self::observation::HostObservation;
 pub use self::run_config::RunConfig;
 pub use self::status::{NodeReport, Report, status};
+use crate::actions::identity::random_bytes;
 use crate::actions::{is_former, seen, split_answers};
 use crate::engine::{Fleet, World};
 
@@ -124,11 +127,12 @@ impl<'a> Balancer<'a> {
         self.observations.keys().filter(has_none_healthy).map(String::as_str).collect()
     }
 
-    async fn observe_hosts(&mut self) {
-        self.observe_once().await;
+    /// Observes all hosts. `new_key` is the key for the monitors, if no host has one yet.
+    async fn observe_hosts(&mut self, new_key: &str) {
+        self.observe_once(new_key).await;
         let markers = self.observations.values().filter_map(|it| it.marker.as_ref());
         if self.run_config.own.resumes(markers) {
-            self.observe_once().await;
+            self.observe_once(new_key).await;
         }
         self.mark_stuck_proxies();
         self.read_keepalived_faults().await;
@@ -157,12 +161,13 @@ impl<'a> Balancer<'a> {
         self.faults = faults.collect();
     }
 
-    async fn observe_once(&mut self) {
+    async fn observe_once(&mut self, new_key: &str) {
         let (layouts, run_config) = (&self.layouts, &self.run_config);
         let answers = self
             .fleet
             .each(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
         self.observations = seen(answers.await);
+        peers::share_key(&mut self.observations, new_key);
     }
 
     /// Marks a proxy as stuck if it has been starting for too long, and tracks since when all proxies have been serving.
@@ -216,7 +221,8 @@ impl World for Balancer<'_> {
     type Refusal = Refusal;
 
     async fn observe(&mut self) -> Result<Observed, HostError> {
-        self.observe_hosts().await;
+        let new_key = random_bytes::<32>().map(|it| hex(&it)).unwrap_or_default();
+        self.observe_hosts(&new_key).await;
         Ok(self.assemble())
     }
 
@@ -240,5 +246,7 @@ pub async fn observe_all(
 ) -> (BTreeMap<String, HostObservation>, BTreeMap<String, Unusable>) {
     let answers = fleet
         .observe(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
-    split_answers(answers.await)
+    let (mut observations, unreachable) = split_answers(answers.await);
+    peers::share_key(&mut observations, "");
+    (observations, unreachable)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use clients::haproxy::Status;
+use formats::balancer::Peers;
 use host::messages::{self, FactsRequest, file};
 use host::{File, Host, HostError};
 use planner::host::{MachineId, Owner};
@@ -12,6 +13,7 @@ use sha256::Sha256;
 
 use super::host_facts::{HostFacts, State, request, versions};
 use super::layout::{HostLayout, NEEDRESTART, Wanted};
+use super::peers;
 use super::proxy_status::answer;
 use super::run_config::RunConfig;
 use super::status::applied_address;
@@ -37,8 +39,10 @@ pub struct HostObservation {
     holds: bool,
     /// The link-layer addresses of the host.
     pub(super) links: Vec<String>,
-    edited: Vec<String>,
-    /// True if the service that checks Nginx's backends is not running.
+    pub(super) edited: Vec<String>,
+    /// The settings with which the monitor talks to the other nodes.
+    pub(super) peers: Option<Peers>,
+    /// True if the monitor is not running.
     is_checker_stopped: bool,
     host_key: Option<String>,
 }
@@ -125,8 +129,9 @@ pub(super) async fn observe(
 ) -> Result<HostObservation, HostError> {
     let files = layout.files();
     let name = record_name(&run_config.own.claim);
-    let (facts, records) =
-        tokio::try_join!(host.facts(request(layout)), async { host.records(&[&name]).await })?;
+    let records = async { host.records(&[&name]).await };
+    let (facts, records, peers) =
+        tokio::try_join!(host.facts(request(layout)), records, peers::read(host, files))?;
     let incomplete = |reason: String| HostError::Failed {
         host: layout.host.clone(),
         call: "inspect the load balancer".to_owned(),
@@ -204,6 +209,7 @@ pub(super) async fn observe(
         holds,
         marker: Marker::of(&records, &run_config.own.claim),
         edited: edited(&wanted, &host_facts.files),
+        peers,
         is_checker_stopped,
         wanted,
         packages: host_facts.packages(desired),
@@ -261,12 +267,20 @@ fn on_disk(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> FileStat
     if is_begun { FileState::Other } else { FileState::Nothing }
 }
 
-/// Returns true if the installed agent is needed but missing. Any version is accepted, so only its absence causes a rewrite.
+/// Returns true if the installed agent is missing. Any version is accepted, so only its absence causes a rewrite.
 fn lacks_probe(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> bool {
-    wanted.needs_probe && all.get(&wanted.probe).is_none_or(|it| it.kind() == file::Kind::Absent)
+    all.get(&wanted.probe).is_none_or(|it| it.kind() == file::Kind::Absent)
 }
 
+/// Describes the files that differ from the desired ones.
 fn edited(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> Vec<String> {
+    // Earlier provider versions wrote another configuration, and no monitor next to HAProxy.
+    if let [_, monitor, ..] = &wanted.units[..]
+        && file_state(monitor, all) == FileState::Nothing
+        && file_state(&wanted.config, all) == FileState::Other
+    {
+        return vec!["the load balancer has no monitor yet".to_owned()];
+    }
     let sentence = |it: &File| match file_state(it, all) {
         FileState::Desired => None,
         FileState::Nothing => Some(format!("{} is missing", it.path)),

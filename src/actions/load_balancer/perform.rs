@@ -16,6 +16,7 @@ use super::backends::{add_backends, drain_backends, drop_backends, ready_backend
 use super::conflicts::{ADDRESS_PROBE_TIME, LISTEN_TIME};
 use super::layout::HostLayout;
 use super::observation::HostObservation;
+use super::peers;
 use super::start::{act, clean_up, enable_and_apply, install, replace, service, stop};
 use crate::actions::{
     Act, former_key, record_name, remove_own_files, remove_service, run_service, write_record,
@@ -94,6 +95,7 @@ impl Balancer<'_> {
                     if it.observation.has_hook {
                         remove_service(&it.host, &it.layout.hook_unit()).await?;
                     }
+                    it.host.remove(&it.layout.files().peers(), false).await?;
                     it.host.remove(&it.layout.files().vrrp(), false).await.map(drop)
                 };
                 self.on(host, remove_keepalived).await
@@ -253,10 +255,8 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
             check(it, &config, &program_path, Program::Nginx, &["-t", "-c"]).await?;
         }
     }
-    if wanted.needs_probe {
-        // keepalived 2.2.8 and newer reject a file that names a missing script.
-        host.install_agent(&wanted.probe).await?;
-    }
+    // keepalived 2.2.8 and newer reject a file that names a missing script.
+    host.install_agent(&wanted.probe).await?;
     let is_vrrp_in_use =
         it.observation.facts.keepalived == Keepalived::Running { is_current: true };
     if let Some(config) = wanted.vrrp.as_ref().filter(|_| !is_vrrp_in_use) {
@@ -272,6 +272,15 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
     }
     if has_new_unit {
         host.service(Action::ReadUnits, "").await?;
+    }
+    if let Some(peers) = &wanted.peers {
+        if peers.key.is_empty() {
+            return Err(it.failed(
+                "generate the key of the monitors",
+                "this machine has no source of random numbers".to_owned(),
+            ));
+        }
+        host.put(peers::file(peers, it.layout.files())).await?;
     }
     Ok(())
 }

@@ -47,7 +47,19 @@ fn read(text: &str) -> Option<(Status, Vec<SocketAddr>)> {
     let server = |(name, (endpoint, is_up)): (String, (SocketAddr, bool))| {
         let state = if is_up { "UP" } else { "DOWN" }.to_owned();
         let last_check = String::new();
-        (name, Server { endpoint, is_up, is_drained: false, sessions: 0, state, last_check })
+        (
+            name,
+            Server {
+                endpoint,
+                is_up,
+                is_drained: false,
+                is_withheld: false,
+                is_checked: true,
+                sessions: 0,
+                state,
+                last_check,
+            },
+        )
     };
     let servers = status.backends.into_iter().map(server).collect();
     Some((Status { description: status.digest, servers }, status.listens))

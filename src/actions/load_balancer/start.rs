@@ -92,12 +92,12 @@ pub(super) async fn service(
     action: Action,
 ) -> Result<(), HostError> {
     let units = it.layout.units(engine);
-    // Nginx's backend checker reads the configuration when it starts, and then reloads Nginx.
+    // The monitor of Nginx reads the configuration when it starts, and then reloads Nginx.
     for unit in units.iter().skip(1) {
         enable_and_apply(&it.host, unit, Action::Restart).await?;
     }
     match units.first() {
-        Some(unit) if units.len() == 1 || action != Action::Reload => {
+        Some(unit) if engine == Engine::Haproxy || action != Action::Reload => {
             enable_and_apply(&it.host, unit, action).await
         }
         _ => Ok(()),

@@ -6,7 +6,7 @@ use host::messages::{self, FactsRequest, file};
 use host::{Host, HostError};
 use planner::control_plane::Endpoint;
 use planner::health::{Fault, Health, Problem};
-use planner::node_pool::paths;
+use planner::node_pool::{api_proxy, paths};
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::Instant;
@@ -47,7 +47,7 @@ struct Kubelet {
     healthz_port: Option<u16>,
 }
 
-/// Checks both services and the kernel settings of each node, and the connection from the node to the API endpoint.
+/// Checks the services and the kernel settings of each node, and the connection from the node to the API endpoint.
 pub(in crate::actions) async fn check(fleet: &Fleet, name: &str, by: Instant) -> Health {
     let (problems, mut health) =
         check_hosts(fleet, (KIND, name), by, async |key, host, applied| {
@@ -75,14 +75,15 @@ async fn check_node(key: &str, host: &Host, applied: &Applied) -> Result<Vec<Pro
         };
         reach(host, "the Kubernetes API endpoint", (endpoint.host(), endpoint.port())).await
     };
-    let (runtime, kubelet, endpoint, settings) = tokio::try_join!(
+    let (proxy, runtime, kubelet, endpoint, settings) = tokio::try_join!(
+        services.check_if_installed(api_proxy::UNIT),
         services.check(RUNTIME, async || probe_runtime(host).await.ok_or(Fault::NoAnswer)),
         services.check(KUBELET, async || probe_kubelet(host, &config).await),
         endpoint,
         overridden_settings(host)
     )?;
 
-    let mut problems = runtime.problems;
+    let mut problems = [proxy.problems, runtime.problems].concat();
     // Without containerd, the kubelet exits or hangs. Report only the cause.
     let is_consequence = |it: &Problem| {
         runtime.answer.is_none() && matches!(it.fault, Fault::RestartLoop | Fault::NoAnswer)

@@ -9,7 +9,7 @@ use planner::node_pool::{HostSettings, paths, release_of_client, with_shims_kill
 use serde::Deserialize;
 
 use super::records;
-use super::{KUBELET, RUNTIME, RunConfig, registries};
+use super::{KUBELET, RUNTIME, RunConfig, api_proxy, registries};
 use crate::actions::{record_name, remove_service};
 
 /// Timeout of a command in seconds, long enough to import a large image archive.
@@ -36,6 +36,7 @@ pub(super) async fn clean(
     layout: &HostSettings,
 ) -> Result<(), HostError> {
     remove_service(host, KUBELET).await?;
+    api_proxy::remove(host).await?;
     // Remove the registry passwords early, in case a later step fails.
     registries::remove(host).await?;
     let unit = host.read(paths::RUNTIME_UNIT, 0).await?.content;

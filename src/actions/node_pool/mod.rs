@@ -1,5 +1,6 @@
 //! Observation of a node pool's hosts and Kubernetes objects, and execution of the node pool planner's steps.
 
+mod api_proxy;
 mod check;
 mod clean;
 mod cluster;
@@ -48,7 +49,7 @@ use crate::engine::{Fleet, Run, World};
 pub const KIND: &str = "node_pool";
 const KUBELET: &str = "kubelet.service";
 pub(super) const RUNTIME: &str = "containerd.service";
-pub(super) const UNITS: [&str; 2] = [RUNTIME, KUBELET];
+pub(super) const UNITS: [&str; 3] = [RUNTIME, KUBELET, planner::node_pool::api_proxy::UNIT];
 
 /// Maximum time for a kubelet to become ready, including the time to pull the images of a network add-on.
 const START_TIMEOUT: Duration = Duration::from_mins(5);

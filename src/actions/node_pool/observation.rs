@@ -3,6 +3,7 @@
 use host::messages::{FactsReply, FactsRequest, file};
 use host::{File, Host, HostError};
 use planner::host::{MachineId, Owner};
+use planner::node_pool::api_proxy::UNIT as API_PROXY;
 use planner::node_pool::node::Node;
 use planner::node_pool::software::Family;
 use planner::node_pool::{
@@ -10,6 +11,7 @@ use planner::node_pool::{
 };
 use sha256::{Sha256, hex};
 
+use super::api_proxy::{self, ApiProxy};
 use super::cluster::ClusterView;
 use super::records;
 use super::software::{self, Software};
@@ -33,6 +35,7 @@ pub struct HostObservation {
     /// The digest of the desired settings. Unlike the files, it does not change when the provider corrects them.
     pub(super) stamp: [u8; 32],
     pub(super) software: Software,
+    pub(super) api_proxy: ApiProxy,
     /// The reason why the kubelet is not serving.
     pub(super) trouble: Option<String>,
     pub(super) runtime_runs: bool,
@@ -102,11 +105,12 @@ pub(super) async fn observe(
     let others =
         [CGROUP_V2, SERVING_CERTIFICATE, paths::RESOLVED, &stamp_path(KUBELET)].map(str::to_owned);
     let request = FactsRequest {
-        units: vec![KUBELET.to_owned(), RUNTIME.to_owned()],
+        units: [KUBELET, RUNTIME, API_PROXY].map(str::to_owned).into(),
         files: files_for(false, Family::default())
             .into_iter()
             .map(|it| it.path)
             .chain(others)
+            .chain(api_proxy::PATHS.map(str::to_owned))
             .chain(images.clone())
             .map(Into::into)
             .collect(),
@@ -139,8 +143,10 @@ pub(super) async fn observe(
         true => Files::Outdated,
     };
     let is_new = state == Files::Absent;
+    let api_proxy = ApiProxy::of(host, &reply, config, cluster.map(|it| &it.settings), layout)?;
     let needs_rewrite = !is_new
-        && (state == Files::Current && !files.iter().all(|it| is_written(&reply, it))
+        && (api_proxy.is_due(state)
+            || state == Files::Current && !files.iter().all(|it| is_written(&reply, it))
             || !registries::are_current(host, &config.settings).await?);
     let owner = records::owner(&records, &config.own);
     let mut obstacle = obstacle(&reply, &swaps.content, config, &owner, kubelet);
@@ -175,6 +181,7 @@ pub(super) async fn observe(
         files,
         stamp,
         software,
+        api_proxy,
         trouble,
         runtime_runs: runtime.runs,
         restarts: reply.units.first().map_or(0, |it| it.restarts),
@@ -191,7 +198,7 @@ fn to_files(rendered: impl IntoIterator<Item = (&'static str, String)>) -> Vec<F
     rendered.into_iter().map(file).collect()
 }
 
-fn is_written(reply: &FactsReply, file: &File) -> bool {
+pub(super) fn is_written(reply: &FactsReply, file: &File) -> bool {
     reply.files.iter().any(|it| it.path == file.path && *it.digest == Sha256::digest(&file.content))
 }
 

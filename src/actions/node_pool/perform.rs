@@ -15,7 +15,9 @@ use host::{File, HostError, Locked, Origin};
 use planner::health::CommonCause;
 use planner::node_pool::node::{Drainer, Node, STARTED_WITH};
 use planner::node_pool::objects::kubeconfig;
-use planner::node_pool::{Action, ClusterSettings, Cordon, Files, HostSettings, Step, paths};
+use planner::node_pool::{
+    Action, ClusterSettings, Cordon, Files, HostSettings, Step, api_proxy, paths,
+};
 use serde_json::json;
 use sha256::{Sha256, hex};
 use tokio::time::Instant;
@@ -184,6 +186,9 @@ async fn rewrite(
     if seen.facts.files == Files::Current {
         write_files(host, &seen.files).await?;
     }
+    if seen.api_proxy.is_due(seen.facts.files) {
+        seen.api_proxy.apply(host, false).await?;
+    }
     registries::write(host, &config.settings).await
 }
 
@@ -219,7 +224,12 @@ async fn start(
     })?;
     let [certificate, key] = [issued.certificate, issued.key].map(|it| BASE64_STANDARD.encode(it));
     let user = json!({ "client-certificate-data": certificate, "client-key-data": key });
-    let content = kubeconfig(cluster, Some(&user)).to_string().into_bytes();
+    let proxy = config.settings.api_proxy.map(|it| api_proxy::address(it).to_string());
+    let route = ClusterSettings {
+        endpoint: proxy.unwrap_or_else(|| cluster.endpoint.clone()),
+        ..cluster.clone()
+    };
+    let content = kubeconfig(&route, Some(&user)).to_string().into_bytes();
     let bootstrap =
         File { path: paths::BOOTSTRAP.to_owned(), content, mode: 0o600, ..File::default() };
 
@@ -239,6 +249,7 @@ async fn start(
     }
     host.remove(paths::KUBECONFIG, false).await?;
     write_files(host, &seen.files).await?;
+    seen.api_proxy.apply(host, true).await?;
     host.put(bootstrap).await?;
     // The kubelet unit has `Wants=containerd.service`, so containerd does not need to be enabled.
     match host.service(Service::Restart, RUNTIME).await {

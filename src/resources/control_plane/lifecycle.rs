@@ -111,6 +111,7 @@ impl HostResource for ControlPlane {
         found.extend(super::documents::unknown_fields(config));
         found.extend(webhooks::check(config));
         found.extend(super::serving::check(config));
+        found.extend(super::service_endpoints::check(config));
         found.extend(migration::check(config));
         found.extend(config.cas().check());
         found.extend(spec::desired(config).and_then(Result::err).unwrap_or_default());

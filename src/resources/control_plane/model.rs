@@ -15,6 +15,7 @@ use tfplugin::value::{Datum, Set, Value};
 use super::account_issuers::issuer_urls;
 use super::authentication::AuthenticationModel;
 use super::rotations::{KmsModel, RotationsModel};
+use super::service_endpoints::ServiceEndpointsModel;
 use super::serving::ServingCertificateModel;
 use super::webhooks::{AdmissionModel, AuditWebhookModel, AuthorizationModel};
 use crate::shared::ca_settings::{self, CaModel, CaSettings, generation};
@@ -130,6 +131,9 @@ model! {
         /// Time for which a stopping API server still accepts connections after it has reported that it is not ready. Set it to at least
         /// twice the time that the load balancer needs to notice.
         shutdown_delay: Value<Duration> = optional().default("5s").same_when(same_duration).restarts(API_SERVER),
+        /// Load balancers to which the Service `kubernetes` leads, so that their health checks protect pods too. While none of them
+        /// answers, the Service leads to the API servers. Network policies must allow these addresses. Default: the API servers.
+        service_endpoints: Value<ServiceEndpointsModel> = optional().changes("setting or removing it restarts the API servers, one at a time; other changes restart nothing"),
         /// Arbitrary values. Adding, changing or removing one restarts the components, one node at a time.
         restart_triggers: Value<BTreeMap<String, String>> = optional().restarts(EVERYTHING),
         /// Certificate settings. Certificates are renewed when a third of their lifetime is left, and are reloaded without a restart.

@@ -39,6 +39,11 @@ const V6: PlaceholderNetwork = PlaceholderNetwork {
 pub(super) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel, bool) {
     let mut it = model.clone();
     let mut placeholders = Placeholders(true);
+    // The addresses are validated against the ranges.
+    if it.service_cidrs.is_unknown() {
+        it.service_endpoints = Value::Null;
+    }
+    omit_if_unknown(&mut it.service_endpoints, &mut placeholders);
     let free = if is_v6(model) { V6 } else { V4 };
     let one = |it: &str| vec![it.to_owned()];
     // The controller manager's arguments decide which sizes of pod ranges are valid.

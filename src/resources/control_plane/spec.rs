@@ -20,7 +20,7 @@ use tfplugin::value::Value;
 
 use super::model::{AuditModel, ComponentModel, ControlPlaneModel, name, nodes};
 use super::placeholders::with_placeholders;
-use super::{authentication, rotations, serving, webhooks};
+use super::{authentication, rotations, service_endpoints, serving, webhooks};
 use crate::actions::control_plane;
 use crate::provider::Unresolved;
 use crate::shared::certificates;
@@ -81,6 +81,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
     let title = "Invalid address range";
     let service_cidrs = each(model.service_cidrs.known()?, title, at("service_cidrs"), &mut errors);
     let pod_cidrs = each(model.pod_cidrs.known()?, title, at("pod_cidrs"), &mut errors);
+    let service_endpoints = service_endpoints::addresses(model, &service_cidrs, &mut errors);
     let suites = model.tls_cipher_suites.known();
     let suites =
         suites.map(|it| each(it, "Invalid TLS cipher suite", at("tls_cipher_suites"), &mut errors));
@@ -148,6 +149,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         tls_cipher_suites: suites,
         metrics: Metrics::named(model.metrics.known()),
         shutdown_delay: *model.shutdown_delay.known()?,
+        service_endpoints,
         restart_triggers: model.restart_triggers.or_default(),
         recipients,
         lost_hosts: model.lost_hosts.known()?.iter().filter_map(|it| name(it)).collect(),

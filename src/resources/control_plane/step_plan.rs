@@ -183,6 +183,10 @@ fn observed(
                     .flat_map(|it| &mut it.running)
                     .for_each(|it| it.is_current = false);
             }
+            // The step that issues certificates also gives `service_endpoints` to the renewal service.
+            if before.service_endpoints != desired.service_endpoints {
+                facts.certificates = desired.outdated_renewal();
+            }
             if !has_same_sans || before.nodes.get(was) != desired.nodes.get(key) {
                 facts.certificates = Certificates::OtherNames;
             }

@@ -40,7 +40,7 @@ impl HostResource for LoadBalancer {
     const NAME: &'static str = "ha_load_balancer";
     const KIND: &'static str = KIND;
     const DISPLAY_NAME: &'static str = "load balancer";
-    const CREATE_LEFTOVERS: &'static str = "the units `haproxy-<name>`, `nginx-<name>`, `backend-checks-<name>`, `keepalived-<name>` and `address-change-<name>`, the directory /etc/balancer-<name>, and the load balancer's record in /var/lib/ha-agent/records on each host";
+    const CREATE_LEFTOVERS: &'static str = "the units `haproxy-<name>`, `nginx-<name>`, `backend-monitor-<name>`, `backend-checks-<name>`, `keepalived-<name>` and `address-change-<name>`, the directory /etc/balancer-<name>, and the load balancer's record in /var/lib/ha-agent/records on each host";
     type Model = LoadBalancerModel;
     type Private = PrivateState;
     type RunConfig = RunConfig;

@@ -151,7 +151,7 @@ fn serving(fresh: Facts, before: &Desired, desired: &Desired, key: &Name, is_fir
         let files = |it: &Desired| planner::load_balancer::Files::new(&it.name, "", false).ok();
         let digest = |it: &Desired| {
             let placement = it.nodes.get(key)?;
-            Some(proxy(it, placement, Versions::default(), &files(it)?).digest)
+            Some(proxy(it, placement, &files(it)?).digest)
         };
         digest(before).is_some_and(|it| Some(it) == digest(desired))
     };

@@ -56,6 +56,10 @@ model! {
         /// If `true`, a destroy first drains the nodes, `max_unavailable` at a time and as `drain` specifies. Default: a destroy stops all
         /// pods at once, ignoring their disruption budgets.
         drain_on_destroy: Value<bool> = optional().records_change(),
+        /// Runs a proxy for the API on each node, which the kubelet uses in place of the endpoint. It checks the API servers, and moves its
+        /// clients when one fails. A pod network such as Cilium can use it too. `certificates.extra_sans` of the control plane must have
+        /// `127.0.0.1`. Default: no proxy.
+        api_proxy: Value<ApiProxyModel> = optional().changes(ROLLING_RESTART),
         /// Settings of the kubelets.
         kubelet: Value<KubeletModel> = optional().changes(ROLLING_RESTART),
         /// Version and configuration of containerd. Default: the distribution's package.
@@ -126,6 +130,14 @@ model! {
 }
 
 model! {
+    /// A proxy for the API on each node.
+    pub(crate) struct ApiProxyModel {
+        /// Port on which the proxy listens, at the address `127.0.0.1`.
+        port: Value<u16> = optional().default(7445).check(between(1024, 65_535)),
+    }
+}
+
+model! {
     /// Settings for draining nodes.
     pub(crate) struct DrainModel {
         /// Maximum time for the pods of one node to be evicted. After that the apply fails, and the node stays cordoned.
@@ -166,7 +178,7 @@ impl NodePoolModel {
     /// Returns the settings of the kubelet and containerd whose change needs a drain. An unset object equals an empty one.
     pub(super) fn restart_settings(
         &self,
-    ) -> (Value<KubeletModel>, Value<RuntimeModel>, Value<String>) {
+    ) -> (Value<KubeletModel>, Value<RuntimeModel>, Value<String>, Value<ApiProxyModel>) {
         let (mut kubelet, mut runtime) =
             (or_empty(&self.kubelet), or_empty(&self.container_runtime));
         if let Some(it) = kubelet.known_mut() {
@@ -178,7 +190,15 @@ impl NodePoolModel {
                 proxy.no_proxy = or_empty(&proxy.no_proxy);
             }
         }
-        (kubelet, runtime, self.cloud_provider.clone())
+        (kubelet, runtime, self.cloud_provider.clone(), self.api_proxy.clone())
+    }
+
+    /// Returns the port and the addresses of the API servers, if the nodes have a proxy that needs them.
+    pub(super) fn proxied_servers(&self) -> Option<impl PartialEq + use<>> {
+        let access = self.control_plane.or_default();
+        let addresses: Option<Vec<_>> =
+            access.hosts.known().map(|all| all.values().map(|it| it.address.clone()).collect());
+        (!self.api_proxy.is_null()).then_some((access.port, addresses))
     }
 
     /// Returns the versions of the releases of containerd, runc and the CNI plugins.

@@ -90,6 +90,7 @@ pub(super) fn run_config(
             kubelet_arguments: kubelet.extra_args.or_default(),
             has_cloud_provider: model.cloud_provider.is_known(),
             runtime: model.container_runtime.or_default().settings(),
+            api_proxy: model.api_proxy.known().map(|it| it.port.or_default()),
             registry: model.registry.or_default(),
         },
         registration: registration(model),

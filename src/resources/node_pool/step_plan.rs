@@ -88,7 +88,8 @@ pub(super) fn step_plan(
             lacks_images: prior.image_archives != planned.image_archives,
             files: if is_current { Files::Current } else { Files::Outdated },
             needs_rewrite: needs.get(key) == Some(&Need::Rewrite)
-                || prior.registries() != planned.registries(),
+                || prior.registries() != planned.registries()
+                || planned.proxied_servers().is_some_and(|it| prior.proxied_servers() != Some(it)),
             health: if needs.get(key) == Some(&Need::Start) {
                 Health::Down
             } else {

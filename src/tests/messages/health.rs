@@ -41,6 +41,11 @@ pub(super) fn all() -> Vec<String> {
         ("kube-apiserver", Fault::LoopbackExpires(1010)),
         ("kube-apiserver", Fault::LacksProxy { is_in_unit: true }),
         ("kube-apiserver", Fault::LacksProxy { is_in_unit: false }),
+        (
+            "backend-monitor",
+            Fault::SilentPeer { peer: s("b"), detail: s("10.0.0.12:18471: timed out") },
+        ),
+        ("backend-monitor", Fault::Withholds(s("d"))),
         ("haproxy", Fault::RestartPending(s("/usr/lib/x86_64-linux-gnu/libc.so.6"))),
         ("kubelet", sysctl("0", Some("/etc/sysctl.d/99-cis.conf"))),
         ("kubelet", sysctl("1", Some("/etc/sysctl.d/99-cis.conf"))),

@@ -122,7 +122,7 @@ fn serve(name: &str, stream: TcpStream, config: Arc<ServerConfig>, ready: &Atomi
     let connection = ServerConnection::new(config).unwrap();
     let mut stream = rustls::StreamOwned::new(connection, stream);
     while let Some(head) = head(&mut stream) {
-        let is_check = head.starts_with("GET /readyz ");
+        let is_check = head.starts_with("GET /readyz");
         let (status, text) = match (is_check, ready.load(Ordering::SeqCst)) {
             (true, false) => ("500 Internal Server Error", "not ready"),
             (true, true) => ("200 OK", "ready"),

@@ -28,6 +28,7 @@ pub mod local_hosts;
 pub mod paths;
 pub mod processes;
 pub mod published;
+pub mod relay;
 pub mod run;
 pub mod small_disk;
 pub mod workspace;

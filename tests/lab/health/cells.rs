@@ -19,7 +19,7 @@ struct Service {
 
 const NO_BACKEND: &str = "ip daddr != $vip tcp dport 6443";
 
-const SERVICES: [Service; 14] = [
+const SERVICES: [Service; 15] = [
     Service {
         host: "c",
         unit: "etcd-prod",
@@ -70,6 +70,8 @@ const SERVICES: [Service; 14] = [
             "nginx-second.service on w cannot reach backend a",
         )),
     },
+    // The cell of HAProxy cuts the connections of its monitor.
+    Service { host: "w", unit: "backend-monitor-prod", cut: None },
     Service { host: "b", unit: "keepalived-prod", cut: None },
     Service {
         host: "c",

@@ -30,7 +30,7 @@ fn survives_faults_of_hosts() {
     on.spec(&LBS, &[0, 1, 2], "");
     on.apply_until_clean("bring-up");
     on.settled_on(&BOTH);
-    on.lab.assert_confined(0, &["haproxy-api", "keepalived-api"]);
+    on.lab.assert_confined(0, &["haproxy-api", "keepalived-api", "backend-monitor-api"]);
     let load = Load::start(on.to(), &on.trust);
     load.runs_on();
 
@@ -64,14 +64,14 @@ pub(crate) fn during(load: &Load, what: &str, fault: impl FnOnce()) -> Lap {
 }
 
 /// Waits until a backend receives connections.
-fn is_back(on: &Front, server: usize) {
+pub(super) fn is_back(on: &Front, server: usize) {
     let name = format!("cp{server}");
     until("it is given connections", || (on.answers().as_ref() == Some(&name)).then_some(()));
 }
 
 /// Asserts that no request fails while all backends report that etcd is unavailable.
 pub(crate) fn etcd_pauses(on: &Front, load: &Load) {
-    let lap = during(load, "no server reaches etcd", || on.servers.pause_etcd(&on.lab));
+    let lap = during(load, "no server reaches etcd", || on.servers.pause_etcd(&on.lab, &[0, 1, 2]));
     assert_eq!(lap.failed, 0, "{lap:?}");
     on.servers.resume_etcd(&on.lab);
 }

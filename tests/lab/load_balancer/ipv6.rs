@@ -7,6 +7,8 @@ use harness::engine::Engine;
 use harness::lab::program::run;
 use harness::processes::until;
 
+use super::clients::Listeners;
+use super::faults::FAILOVER;
 use super::front::{Front, LBS};
 
 const BOTH: [usize; 2] = [0, 1];
@@ -74,7 +76,9 @@ fn finds_and_moves_ipv6_virtual_ip() {
     };
     let first = holder(&BOTH);
     let standby = 1 - first;
+    let listeners = Listeners::open(to, &on.trust, 1);
     on.lab.cut_power(first);
+    listeners.assert_cut(&["cp0"], FAILOVER);
     assert_eq!(holder(&[standby]), standby);
     on.lab.start(first);
     address_one(&on, first);

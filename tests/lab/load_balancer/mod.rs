@@ -1,6 +1,7 @@
 //! Tests of load balancers on real hosts, through Terraform and OpenTofu. They cover what local hosts lack: systemd, keepalived and a
 //! virtual IP. The backends are small TLS servers that answer `/readyz`, not API servers.
 
+mod clients;
 mod fault_injection;
 pub(crate) mod faults;
 mod floating_ip;

@@ -9,8 +9,8 @@ use harness::lab::Lab;
 /// The port of the first backend.
 const FIRST_PORT: usize = 7000;
 
-/// A loopback port. While a process listens on it, all backends report that etcd is unavailable.
-const PAUSE_PORT: usize = 6999;
+/// The first backend's loopback port. While a process listens on that port, the backend reports that etcd is unavailable.
+const FIRST_PAUSE_PORT: usize = 6900;
 
 /// Numbered backends, all on one host.
 pub(crate) struct Servers {
@@ -22,11 +22,12 @@ impl Servers {
         let root = lab.hosts[host].root().join("root");
         fs::write(root.join("server.pem"), format!("{}{}", trust.pem, trust.key)).unwrap();
         for number in 0..count {
+            let pause_port = FIRST_PAUSE_PORT + number;
             let text = format!(
                 "global\n    maxconn 2000\n    nbthread 1\n\
                  defaults\n    mode http\n    timeout client 1h\n    timeout server 1h\n    timeout connect 1s\n    \
                  timeout http-request 1h\n    timeout http-keep-alive 1h\n\
-                 backend pause\n    server pause 127.0.0.1:{PAUSE_PORT} check inter 100ms fall 1 rise 1\n\
+                 backend pause\n    server pause 127.0.0.1:{pause_port} check inter 100ms fall 1 rise 1\n\
                  frontend front\n    bind {}:{} ssl crt /root/server.pem alpn http/1.1\n    \
                  http-request return status 500 content-type text/plain string [-]etcd-readiness \
                  if {{ path /readyz }} {{ nbsrv(pause) gt 0 }}\n    \
@@ -35,12 +36,12 @@ impl Servers {
                 FIRST_PORT + number,
             );
             fs::write(root.join(format!("cp{number}.cfg")), text).unwrap();
+            let text = format!(
+                "defaults\n    mode http\n    timeout client 1s\n\
+                 frontend pause{number}\n    bind 127.0.0.1:{pause_port}\n    http-request return status 200\n"
+            );
+            fs::write(root.join(format!("pause{number}.cfg")), text).unwrap();
         }
-        let text = format!(
-            "defaults\n    mode http\n    timeout client 1s\n\
-             frontend pause\n    bind 127.0.0.1:{PAUSE_PORT}\n    http-request return status 200\n"
-        );
-        fs::write(root.join("pause.cfg"), text).unwrap();
         let servers = Self { host };
         (0..count).for_each(|it| servers.revive(lab, it));
         servers
@@ -60,9 +61,13 @@ impl Servers {
         lab.ssh(self.host, &start);
     }
 
-    /// Simulates an etcd outage: the backends keep serving, but report that they are not ready.
-    pub(crate) fn pause_etcd(&self, lab: &Lab) {
-        lab.ssh(self.host, "systemd-run --quiet --unit=pause haproxy -db -f /root/pause.cfg");
+    /// Simulates an etcd outage: these backends keep serving, but report that they are not ready.
+    pub(crate) fn pause_etcd(&self, lab: &Lab, numbers: &[usize]) {
+        let files: Vec<_> = numbers.iter().map(|it| format!("-f /root/pause{it}.cfg")).collect();
+        lab.ssh(
+            self.host,
+            &format!("systemd-run --quiet --unit=pause haproxy -db {}", files.join(" ")),
+        );
     }
 
     /// Undoes `pause_etcd`.
@@ -83,6 +88,12 @@ impl Servers {
     /// Undoes `freeze`.
     pub(crate) fn thaw(&self, lab: &Lab, number: usize) {
         self.signal(lab, number, "CONT");
+    }
+
+    /// Freezes all three backends. The first recovers after two seconds, and the others after three.
+    pub(crate) fn pause_all(&self, lab: &Lab) {
+        let script = "set -- $(systemctl show -p MainPID --value cp0 cp1 cp2); kill -STOP $@; sleep 2; kill -CONT $1; sleep 1; kill -CONT $@";
+        lab.ssh(self.host, script);
     }
 
     fn signal(&self, lab: &Lab, number: usize, signal: &str) {

@@ -3,12 +3,10 @@
 use std::fs;
 use std::time::Instant;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use harness::engine::Engine;
 use serde_json::json;
 
-use super::{IMAGE, LIMIT, NodesEnv, archives, hosts, join};
+use super::{LIMIT, NodesEnv, archives, hosts, join, webhook};
 use crate::running_apply::{during_command, kill_provider};
 
 const WORKERS: &str = r#"module.control_plane.ha_node_pool.this["workers"]"#;
@@ -22,7 +20,8 @@ fn runs_cluster_example() {
     env.example().apply_until_clean();
     eprintln!("from bare hosts: {:?}", began.elapsed());
     env.run_client("w1");
-    asks_webhook_in_pod(&env);
+    webhook::install(&env.on.control_plane.on);
+    env.until(webhook::WRITE, webhook::ANSWER);
     names_file_that_stops_forwarding(&mut env);
 
     // Another stamp needs a drain, which a pod without a controller blocks.
@@ -177,23 +176,6 @@ fn imports(env: &mut NodesEnv<'_>) {
     env.apply_fails("terraform import");
     env.example().run_on_state("import", &[WORKERS, &id]).succeeds();
     env.example().plan_is_empty();
-}
-
-fn asks_webhook_in_pod(env: &NodesEnv<'_>) {
-    let pair = rcgen::generate_simple_self_signed(["webhook.default.svc".to_owned()]).unwrap();
-    let [certificate, key] =
-        [pair.cert.pem(), pair.signing_key.serialize_pem()].map(|it| BASE64_STANDARD.encode(it));
-    let file = env.on.control_plane.on.at.path("webhook.yaml");
-    fs::write(
-        &file,
-        include_str!("webhook.yaml")
-            .replace("$IMAGE", IMAGE)
-            .replace("$CERTIFICATE", &certificate)
-            .replace("$KEY", &key),
-    )
-    .unwrap();
-    env.kubectl(&format!("apply -f {}", file.display()));
-    env.until("create quota asked --dry-run=server", "denied by a pod");
 }
 
 /// Simulates a shim that containerd does not list, by starting a process with this name in containerd's control group.

@@ -10,6 +10,7 @@ mod renames;
 mod runtime;
 mod speed;
 mod virtual_machine;
+pub(crate) mod webhook;
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -19,17 +20,15 @@ use std::{env, fs, thread};
 
 use harness::engine::Engine;
 use harness::lab::Lab;
-use harness::lab::cluster::Cluster;
 use harness::lab::control_plane::VERSION;
 use harness::lab::endpoint::EndpointEnv;
-use harness::lab::program::run;
+pub(crate) use harness::lab::nodes::{IMAGE, archives, images, pool, try_kubectl};
 use harness::processes::until_within;
 use harness::published::Published;
 use serde_json::{Value, json};
 
 use crate::examples::example;
 
-const IMAGE: &str = "registry.k8s.io/e2e-test-images/agnhost:2.56";
 /// The release of containerd that `scripts/lab-runtime` builds.
 const CONTAINERD: &str = "2.3.4";
 const LIMIT: Duration = Duration::from_mins(3);
@@ -47,40 +46,6 @@ pub(crate) fn hosts(engine: Engine, count: usize) -> Option<EndpointEnv> {
     on.control_plane.offer_of("node", VERSION);
     let has_helm = on.control_plane.on.at.with_provider("hashicorp/helm");
     has_helm.then_some(on)
-}
-
-/// Runs kubectl with the file `kubeconfig` of the workspace. The arguments are separated by spaces.
-pub(crate) fn try_kubectl(cluster: &Cluster, line: &str) -> Result<String, String> {
-    let files =
-        ["kubeconfig", "cache-dir"].map(|it| format!("--{it}={}", cluster.at.path(it).display()));
-    let arguments: Vec<_> = files.iter().map(String::as_str).chain(line.split(' ')).collect();
-    run(cluster.artifacts().join("kubectl").to_str().unwrap(), &arguments)
-}
-
-fn images(version: &str) -> String {
-    run(&harness::paths::script("lab-pod-images"), &[version]).unwrap().trim().to_owned()
-}
-
-fn archives(version: &str) -> Value {
-    let path = images(version);
-    json!({ &path: run("sha256sum", &[&path]).unwrap()[..64] })
-}
-
-/// Returns the `node_pool` for hosts that are containers, on a disk that may be nearly full.
-pub(crate) fn pool() -> Value {
-    json!({
-        "kubelet": {
-            "cgroup_driver": "cgroupfs",
-            "eviction_hard": { "memory.available": "100Mi" },
-            "config": {
-                "imageGCHighThresholdPercent": 100,
-                "mergeDefaultEvictionSettings": false,
-                "nodeStatusUpdateFrequency": "4s",
-            },
-        },
-        "container_runtime": { "config": "restrict_oom_score_adj = true\r\n" },
-        "image_archives": archives(VERSION),
-    })
 }
 
 impl<'a> NodesEnv<'a> {

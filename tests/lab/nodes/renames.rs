@@ -3,24 +3,20 @@
 use std::fs;
 
 use harness::engine::Engine;
-use harness::lab::Lab;
-use harness::lab::control_plane::VERSION;
 use harness::lab::stacked::Stacked;
 use harness::processes::until_within;
 use serde_json::json;
 
-use super::{IMAGE, LIMIT, pool, try_kubectl};
+use super::{IMAGE, LIMIT, pool};
 
 const POOL: &str = "module.control_plane.ha_node_pool.this";
 const ONE_SERVER: &str =
     "etcd_members = [\"h0\"]\ncontrol_plane_nodes = [\"h0\"]\nshutdown_delay = \"0s\"";
 
 fn renames_pool_without_eviction(engine: Engine) {
-    let Some(lab) = Lab::with_nodes(3) else { return };
-    let on = Stacked::on(lab, engine);
-    let (lab, at, env) = (on.lab(), on.at(), &on.env.control_plane);
-    env.offer_of("node", VERSION);
-    let kubectl = |line: &str| try_kubectl(&env.on, line).unwrap();
+    let Some(on) = Stacked::with_nodes(engine, 3) else { return };
+    let (lab, at) = (on.lab(), on.at());
+    let kubectl = |line: &str| on.kubectl(line).unwrap();
     let nodes = json!({ "w1": { "address": lab.address(2) } });
     let configure = |workers: String| {
         on.configure(&[0, 1], &[], &format!("{ONE_SERVER}\nnode_pool = {}\n{workers}", pool()));

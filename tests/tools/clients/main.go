@@ -1,13 +1,14 @@
 // Clients of a Kubernetes API on the real client-go. They measure what users see while a part of the control plane fails.
 //
-// Usage: clients KUBECONFIG. The program prints "ready" once all clients work. For each line on its standard input, it prints the
-// measurements since its previous answer as JSON.
+// Usage: clients [-server URL | -node NAME] KUBECONFIG. The program prints "ready" once all clients work. For each line on its standard
+// input, it prints the measurements since its previous answer as JSON.
 package main
 
 import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"log"
 	"net"
@@ -55,22 +56,26 @@ var kinds = []struct{ path, fields string }{
 }
 
 func main() {
-	if len(os.Args) != 2 {
-		log.Fatal("usage: clients KUBECONFIG")
+	server := flag.String("server", "", "run only informers and a few writers, and connect them to this URL")
+	node := flag.String("node", "", "only probe the kubelet of this node")
+	if flag.Parse(); flag.NArg() != 1 {
+		log.Fatal("usage: clients [-server URL | -node NAME] KUBECONFIG")
 	}
-	config, err := clientcmd.BuildConfigFromFlags("", os.Args[1])
+	config, err := clientcmd.BuildConfigFromFlags(*server, flag.Arg(0))
 	if err != nil {
 		log.Fatal(err)
 	}
 	meter := newMeter()
-	for number := range writers {
-		go write(connect(config), number, meter, meter.track("writers"))
+	switch {
+	case *node != "":
+		go probeKubelet(connect(config), *node, meter.track("watches"))
+	case *server != "":
+		writeAndInform(config, writers/3, meter)
+	default:
+		writeAndInform(config, writers, meter)
+		go probeControllerManager(connect(config), meter.track("controller_manager"))
+		go probeScheduler(connect(config), meter.track("scheduler"))
 	}
-	for range informers {
-		go inform(connect(config), meter.track("watches"))
-	}
-	go probeControllerManager(connect(config), meter.track("controller_manager"))
-	go probeScheduler(connect(config), meter.track("scheduler"))
 	meter.awaitProgress()
 	meter.lap()
 	fmt.Println("ready")
@@ -78,6 +83,15 @@ func main() {
 		if err := json.NewEncoder(os.Stdout).Encode(meter.lap()); err != nil {
 			log.Fatal(err)
 		}
+	}
+}
+
+func writeAndInform(config *rest.Config, writers int, meter *meter) {
+	for number := range writers {
+		go write(connect(config), number, meter, meter.track("writers"))
+	}
+	for range informers {
+		go inform(connect(config), meter.track("watches"))
 	}
 }
 
@@ -191,6 +205,22 @@ func probeScheduler(client *rest.RESTClient, progress func()) {
 		progress()
 		// A pod that stays behind does no harm.
 		go send(client.Delete().AbsPath(core+"pods", name), writeLimit)
+	}
+}
+
+// probeKubelet changes the pod "on-NODE" again and again, and reads whether the kubelet has reported a newer generation.
+func probeKubelet(client *rest.RESTClient, node string, progress func()) {
+	var pod struct {
+		Status struct{ ObservedGeneration int64 }
+	}
+	for seen := int64(0); ; time.Sleep(2 * probePause) {
+		// The deadline may only shrink. It stays decades away.
+		patch := fmt.Appendf(nil, `{"spec":{"activeDeadlineSeconds":%d}}`, 2e9-time.Now().UnixMilli()/100%1e9)
+		body, err := send(client.Patch(types.MergePatchType).AbsPath(core+"pods", "on-"+node).Body(patch), probeLimit)
+		if err == nil && json.Unmarshal(body, &pod) == nil && seen < pod.Status.ObservedGeneration {
+			seen = pod.Status.ObservedGeneration
+			progress()
+		}
 	}
 }
 

@@ -10,7 +10,9 @@ use http::uri::{Authority, Scheme};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use rustls::ConfigBuilder;
 use rustls::client::Resumption;
+use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
@@ -49,25 +51,24 @@ impl Credentials {
     /// # Errors
     /// Returns [`OpenError::Credentials`] if an input is invalid or the key does not match the certificate.
     pub fn new(authority: &str, certificate: &str, key: &str) -> Result<Self, OpenError> {
-        let wrong = |err: rustls::Error| OpenError::Credentials(Box::new(err));
-        let unreadable = |err: rustls::pki_types::pem::Error| OpenError::Credentials(Box::new(err));
-        let mut roots = RootCertStore::empty();
-        for it in CertificateDer::pem_slice_iter(authority.as_bytes()) {
-            roots.add(it.map_err(unreadable)?).map_err(wrong)?;
-        }
-        if roots.is_empty() {
-            return Err(unreadable(rustls::pki_types::pem::Error::NoItemsFound));
-        }
-        let chain = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(unreadable)?;
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(unreadable)?;
-        let mut config = ClientConfig::builder_with_provider(Arc::new(backend()))
-            .with_safe_default_protocol_versions()
-            .map_err(wrong)?
-            .with_root_certificates(roots)
-            .with_client_auth_cert(vec![chain], key)
-            .map_err(wrong)?;
+        let chain = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(invalid)?;
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(invalid)?;
+        Ok(Self::of(
+            verifying(authority)?.with_client_auth_cert(vec![chain], key).map_err(invalid)?,
+        ))
+    }
+
+    /// Creates credentials that present no client certificate, from the only CAs to trust in PEM.
+    ///
+    /// # Errors
+    /// Returns [`OpenError::Credentials`] if the CAs are invalid.
+    pub fn trusting(authority: &str) -> Result<Self, OpenError> {
+        Ok(Self::of(verifying(authority)?.with_no_client_auth()))
+    }
+
+    fn of(mut config: ClientConfig) -> Self {
         config.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Self(Arc::new(config)))
+        Self(Arc::new(config))
     }
 
     /// Creates credentials that present no client certificate and trust any server. Use them only where a forged answer is harmless,
@@ -78,14 +79,13 @@ impl Credentials {
     pub fn none() -> Result<Self, OpenError> {
         let provider = Arc::new(backend());
         let anybody = Arc::new(Anybody(Arc::clone(&provider)));
-        let mut config = ClientConfig::builder_with_provider(provider)
+        let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(|err| OpenError::Credentials(Box::new(err)))?
+            .map_err(invalid)?
             .dangerous()
             .with_custom_certificate_verifier(anybody)
             .with_no_client_auth();
-        config.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Self(Arc::new(config)))
+        Ok(Self::of(config))
     }
 
     /// Returns credentials that present the same client certificate, but trust any server, as those of [`Self::none`] do.
@@ -96,6 +96,24 @@ impl Credentials {
         config.resumption = Resumption::disabled();
         Self(Arc::new(config))
     }
+}
+
+fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> OpenError {
+    OpenError::Credentials(Box::new(error))
+}
+
+/// Begins a configuration that trusts only these CAs.
+fn verifying(authority: &str) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, OpenError> {
+    let mut roots = RootCertStore::empty();
+    for it in CertificateDer::pem_slice_iter(authority.as_bytes()) {
+        roots.add(it.map_err(invalid)?).map_err(invalid)?;
+    }
+    if roots.is_empty() {
+        return Err(invalid(rustls::pki_types::pem::Error::NoItemsFound));
+    }
+    let builder = ClientConfig::builder_with_provider(Arc::new(backend()))
+        .with_safe_default_protocol_versions();
+    Ok(builder.map_err(invalid)?.with_root_certificates(roots))
 }
 
 /// Certificate verifier that accepts any server that holds the private key of the certificate that it presents.

@@ -211,6 +211,24 @@ impl Api {
         path: &str,
         body: Option<String>,
     ) -> Result<Answer, CallError> {
+        let response = self.begin(call, method, path, body).await?;
+        let status = response.status();
+        let date = response.headers().get(http::header::DATE);
+        let date = date.and_then(|it| it.to_str().ok()).map(str::to_owned);
+        let text = body::whole(response.into_body(), MAX_RESPONSE_BYTES).await;
+        let incomplete = "the response body is incomplete or too large";
+        let text = text.ok_or_else(|| CallError::Broken(call.to_owned(), incomplete.into()))?;
+        Ok(Answer { status, date, text })
+    }
+
+    /// Sends a request, and returns the response before its body has arrived.
+    async fn begin(
+        &self,
+        call: &str,
+        method: Method,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<http::Response<hyper::body::Incoming>, CallError> {
         let broken =
             |err: Box<dyn std::error::Error + Send + Sync>| CallError::Broken(call.to_owned(), err);
         let media = if path.ends_with(objects::APPLY) {
@@ -231,14 +249,7 @@ impl Api {
         std::future::poll_fn(|it| channel.poll_ready(it))
             .await
             .map_err(|err| broken(Box::new(err)))?;
-        let response = channel.call(request).await.map_err(|err| broken(Box::new(err)))?;
-        let status = response.status();
-        let date = response.headers().get(http::header::DATE);
-        let date = date.and_then(|it| it.to_str().ok()).map(str::to_owned);
-        let text = body::whole(response.into_body(), MAX_RESPONSE_BYTES).await;
-        let text =
-            text.ok_or_else(|| broken("the response body is incomplete or too large".into()))?;
-        Ok(Answer { status, date, text })
+        channel.call(request).await.map_err(|err| broken(Box::new(err)))
     }
 }
 

@@ -1,6 +1,9 @@
 //! Requests for Kubernetes objects of any kind.
 
+use std::pin::Pin;
+
 use http::{Method, StatusCode};
+use hyper::body::Body as _;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -100,6 +103,26 @@ impl Api {
             }
         };
         Err(CallError::Status { call, status, reported })
+    }
+
+    /// Waits until the object `name` of a collection has changed since the resource version `since`. It may also return earlier, and has
+    /// no timeout.
+    ///
+    /// # Errors
+    /// The connection breaks.
+    pub async fn until_changed(
+        &self,
+        collection: &str,
+        name: &str,
+        since: &str,
+    ) -> Result<(), CallError> {
+        let path = format!(
+            "{collection}?watch=true&fieldSelector=metadata.name%3D{name}&resourceVersion={since}"
+        );
+        let mut events =
+            self.begin(&format!("watch {collection}"), Method::GET, &path, None).await?.into_body();
+        std::future::poll_fn(|it| Pin::new(&mut events).poll_frame(it)).await;
+        Ok(())
     }
 
     /// Lists all objects of a collection that match a field selector, and follows pagination.

@@ -36,7 +36,7 @@ pub(crate) fn follow(args: &Follow) -> io::Result<()> {
 
 /// Returns true if an interface of this host has `address`, regardless of `ip_nonlocal_bind`. Returns false if the addresses cannot be
 /// listed, so that the command does not run.
-fn is_here(address: IpAddr) -> bool {
+pub(crate) fn is_here(address: IpAddr) -> bool {
     let address = address.to_string();
     network::addresses().is_ok_and(|all| all.iter().any(|it| it.address == address))
 }

@@ -1,7 +1,7 @@
 //! Helpers for keepalived: a liveness check of the local proxy, and a wait for the node's own address before keepalived starts.
 //!
-//! A node whose proxy is dead gives up the virtual IP. The check ignores the proxy's backends, so that the address does not keep moving
-//! when they are down for every node.
+//! A node whose proxy is dead gives up the virtual IP. So does a node without a backend, but only if its monitor has seen that another node
+//! has one. The address therefore stays where it is when the backends are down for every node.
 #![expect(clippy::disallowed_methods, reason = "asks over a socket, within a time by the clock")]
 
 use std::io::{self, Read as _, Write as _};
@@ -41,8 +41,11 @@ fn is_missing(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::AddrNotAvailable
 }
 
-/// Succeeds if the proxy answers the liveness request with status 200 within the time limit.
+/// Succeeds if the proxy answers the liveness request with status 200 within the time limit, unless the node yields the virtual IP.
 pub(crate) fn probe(args: &Probe) -> io::Result<()> {
+    if args.socket.parent().is_some_and(crate::balancer::yields) {
+        return Err(io::Error::other("the proxy reaches no backend, but another node does"));
+    }
     let (printed, heard) = mpsc::channel();
     let (socket, limit) = (args.socket.clone(), args.limit);
     // Connecting to a Unix socket whose backlog is full blocks without a timeout, so use a thread. It ends with the process.
@@ -62,7 +65,7 @@ pub(crate) fn probe(args: &Probe) -> io::Result<()> {
     Err(io::Error::other(format!("the proxy is not healthy: it responded with {line:?}")))
 }
 
-fn ask(socket: &Path, limit: Duration) -> io::Result<Vec<u8>> {
+pub(crate) fn ask(socket: &Path, limit: Duration) -> io::Result<Vec<u8>> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(limit))?;
     stream.set_write_timeout(Some(limit))?;
@@ -77,7 +80,7 @@ fn ask(socket: &Path, limit: Duration) -> io::Result<Vec<u8>> {
 }
 
 /// Returns true if `text` begins with a status line such as `HTTP/1.1 200 OK`.
-fn is_alive(text: &[u8]) -> bool {
+pub(crate) fn is_alive(text: &[u8]) -> bool {
     let line = text.split(|it| *it == b'\n').next().unwrap_or_default();
     let mut words = line.split(|it| *it == b' ');
     words.next().is_some_and(|it| it.starts_with(b"HTTP/1.")) && words.next() == Some(b"200")

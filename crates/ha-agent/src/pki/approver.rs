@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::error::Error;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use clients::kubernetes::{Api, CallError, Request};
@@ -14,7 +15,8 @@ use tokio::time::{Instant, sleep};
 
 use super::serving_request::{Reserved, check, items, names_in};
 use crate::backup::snapshot::read_pem;
-use crate::daemon::log;
+use crate::cluster::dns_pods::Spreader;
+use crate::daemon::{log, log_once};
 use crate::error::chain;
 use crate::files::path_handle::{HostPath, Root};
 use crate::network::forward;
@@ -34,12 +36,21 @@ struct State<'a> {
     lease: (Value, Instant),
     /// Log lines already written about pending requests, so that each is logged once.
     pending: BTreeSet<String>,
+    spreader: Spreader,
+    /// The last failure of `spreader`, if it has not succeeded since.
+    unspread: Option<String>,
 }
 
-/// Approves certificate requests while this host holds the approver's Lease. Never returns.
+/// Approves certificate requests and spreads the CoreDNS pods while this host holds the approver's Lease. Never returns.
 pub(super) async fn run(root: &Root, settings: &Approver) {
-    let mut state =
-        State { root, settings, lease: (Value::Null, Instant::now()), pending: BTreeSet::new() };
+    let mut state = State {
+        root,
+        settings,
+        lease: (Value::Null, Instant::now()),
+        pending: BTreeSet::new(),
+        spreader: Spreader::default(),
+        unspread: None,
+    };
     let mut logged = String::new();
     loop {
         let error = state.session().await.err().map(|it| {
@@ -53,17 +64,27 @@ pub(super) async fn run(root: &Root, settings: &Approver) {
     }
 }
 
+/// Connects to the host's API server as an administrator, with a certificate that is valid for a few minutes.
+pub(super) async fn connect(root: &Root, settings: &Approver) -> Result<Api, Box<dyn Error>> {
+    let Approver { server, pki, group, .. } = settings;
+    let (stream, _) = forward::connect(&server.to_string()).await?;
+    let ca = super::find(root, &HostPath::parse(format!("{pki}/ca").as_bytes())?)?;
+    let trusted = read_pem(root, format!("{pki}/ca.crt").as_bytes())?;
+    let credentials = super::credentials(&ca, &trusted, group, clock::now())?;
+    Ok(Api::open(stream, server.ip(), &credentials).await?)
+}
+
 impl State<'_> {
     async fn session(&mut self) -> Result<(), Box<dyn Error>> {
-        let Approver { server, pki, group, .. } = self.settings;
-        let (stream, _) = forward::connect(&server.to_string()).await?;
-        let ca = super::find(self.root, &HostPath::parse(format!("{pki}/ca").as_bytes())?)?;
-        let trusted = read_pem(self.root, format!("{pki}/ca.crt").as_bytes())?;
-        let credentials = super::credentials(&ca, &trusted, group, clock::now())?;
-        let (api, began) = (Api::open(stream, server.ip(), &credentials).await?, Instant::now());
+        let (api, began) = (connect(self.root, self.settings).await?, Instant::now());
         while began.elapsed() < MAX_SESSION_AGE {
             if self.leads(&api).await? {
                 self.approve(&api).await?;
+                let failure = self.spreader.spread(&api).await.err();
+                log_once(
+                    &mut self.unspread,
+                    failure.map(|it| format!("cannot spread the CoreDNS pods: {}", chain(&it))),
+                );
             }
             // Every request adds a line to the audit log, so poll less often until the Lease exists, as in a cluster without nodes.
             sleep(if self.lease.0.is_null() { 5 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
@@ -124,10 +145,15 @@ impl State<'_> {
             .unwrap_or_default();
         let servers = items(&servers["endpoints"]).flat_map(|it| items(&it["addresses"]));
         let servers = servers.filter_map(|it| it.as_str()?.parse().ok());
+        // With `service_endpoints`, the EndpointSlice has the load balancers instead of the API servers.
+        let configured =
+            self.settings.service.iter().flat_map(|it| it.servers.iter().chain(&it.balancers));
         let reserved = Reserved {
             api_names,
             serving_names: self.settings.serving_names.clone(),
-            servers: servers.chain([self.settings.server.ip()]).collect(),
+            servers: servers
+                .chain(configured.chain([&self.settings.server]).map(SocketAddr::ip))
+                .collect(),
         };
 
         let logged = std::mem::take(&mut self.pending);

@@ -6,19 +6,22 @@ use std::path::Path;
 use std::time::Duration;
 
 use clients::etcd::{Api, CallError};
-use formats::renewal::Settings;
+use formats::renewal::{Approver, Settings};
 use rustix::fs::Mode;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
+use super::approver;
 use super::ca::Ca;
 use super::leaf::Leaf;
 use crate::backup::snapshot::{credentials, read_pem};
+use crate::cluster::endpoints;
 use crate::daemon::{self, log};
 use crate::error::{AgentError, chain};
 use crate::files::owner::Owner;
 use crate::files::path_handle::{HostPath, Root};
 use crate::files::put::{Wanted, put};
+use crate::monitor::services;
 use crate::server::lock;
 use crate::system::clock;
 
@@ -44,12 +47,29 @@ pub(crate) fn renew_certificates(settings: &Settings, root: Option<&Path>) -> io
             logged = errors;
         }
     };
-    let approve = async {
+    let in_cluster = async {
         if let Some(it) = &settings.approver {
-            super::approver::run(&renewal.root, it).await;
+            Box::pin(work_in_cluster(&renewal.root, root, it)).await;
         }
     };
-    daemon::run(async { tokio::join!(renew, approve).0 })
+    daemon::run(async { tokio::join!(renew, in_cluster).0 })
+}
+
+/// Does the further work of a control plane node. `prefix` is the root directory of a local host.
+async fn work_in_cluster(root: &Root, prefix: Option<&Path>, settings: &Approver) {
+    let answer = async {
+        if let Some(dns) = settings.dns {
+            services::serve(settings.server, dns).await;
+        }
+    };
+    let publish = async {
+        if let Some(service) = &settings.service {
+            let ca =
+                format!("{}{}/ca.crt", prefix.unwrap_or(Path::new("")).display(), settings.pki);
+            endpoints::keep(service, ca, async || approver::connect(root, settings).await).await;
+        }
+    };
+    tokio::join!(approver::run(root, settings), answer, publish);
 }
 
 impl Renewal<'_> {

@@ -14,17 +14,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use formats::etcd_proxy::{Member, SERVER_NAME, STATUS_SOCKET, Settings, Status};
-use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::checks;
 use super::members::Members;
 use super::pool::Pool;
 use super::routing::INTERVAL;
-use crate::daemon::{self, log};
+use crate::daemon::{self, in_background, log, read_json as read, write};
 use crate::options::EtcdProxy;
 
 /// The file in the state directory that holds [`Members`].
@@ -194,24 +193,6 @@ impl Proxy {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-async fn in_background<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    spawn_blocking(work).await?
-}
-
-fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
-    let parsed = fs::read(path).and_then(|it| Ok(serde_json::from_slice(&it)?));
-    parsed.map_err(|it| io::Error::other(format!("cannot read {}: {it}", path.display())))
-}
-
-fn write(path: &Path, content: &[u8]) -> io::Result<()> {
-    let new = path.with_extension("new");
-    fs::write(&new, content)?;
-    fs::File::open(&new)?.sync_all()?;
-    fs::rename(new, path)
 }
 
 /// Listens on a socket that only the service's user may connect to.

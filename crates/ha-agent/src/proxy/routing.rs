@@ -3,7 +3,7 @@
 //! A backend is judged against the others, not against a timeout. Slow disks, busy cores or an expired certificate affect the checks of
 //! all backends alike, so they move no client.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -14,6 +14,9 @@ pub(super) const INTERVAL: Duration = Duration::from_millis(250);
 
 /// A backend is left behind once another has passed this many checks in a row while it has passed none.
 const BEHIND: u8 = 5;
+
+/// The number of checks that takes the place of [`BEHIND`] if both backends may have had the same failure.
+const SETTLED: u8 = 16;
 
 /// A backend that has missed this many checks of another one gets no new connections.
 const LATE: u8 = 3;
@@ -26,7 +29,7 @@ const INTERRUPTION: Duration = Duration::from_millis(600);
 
 /// The backends, in the order of preference.
 #[derive(Debug, Default)]
-pub(super) struct Routing(Vec<Backend>);
+pub(crate) struct Routing(Vec<Backend>);
 
 #[derive(Debug)]
 struct Backend {
@@ -37,6 +40,8 @@ struct Backend {
     has_failed: bool,
     /// The number of checks that each other backend has passed in a row since this one last passed.
     missed: BTreeMap<SocketAddr, u8>,
+    /// The other backends that must pass [`SETTLED`] checks to leave this one behind.
+    awaited: BTreeSet<SocketAddr>,
     /// The number of checks that this backend must still pass to be preferred again.
     probation: u8,
     /// True if the last passed check has revealed a lost leader.
@@ -51,9 +56,15 @@ impl Backend {
             term: None,
             has_failed: false,
             missed: BTreeMap::new(),
+            awaited: BTreeSet::new(),
             probation: 0,
             has_lost_leader: false,
         }
+    }
+
+    fn is_behind(&self, other: SocketAddr) -> bool {
+        let enough = if self.awaited.contains(&other) { SETTLED } else { BEHIND };
+        self.missed.get(&other).is_some_and(|it| enough <= *it)
     }
 
     fn is_suspect(&self) -> bool {
@@ -63,7 +74,7 @@ impl Backend {
 
 impl Routing {
     /// Replaces the list of backends. Those that stay keep their history.
-    pub(super) fn set(&mut self, addresses: &[SocketAddr]) {
+    pub(crate) fn set(&mut self, addresses: &[SocketAddr]) {
         let mut known: BTreeMap<_, _> = self.0.drain(..).map(|it| (it.address, it)).collect();
         for address in addresses {
             let mut backend = known.remove(address).unwrap_or_else(|| Backend::new(*address));
@@ -73,12 +84,13 @@ impl Routing {
     }
 
     /// Records a passed check, with the Raft term if the backend has reported one.
-    pub(super) fn pass(&mut self, at: SocketAddr, term: Option<u64>, now: Instant) {
+    pub(crate) fn pass(&mut self, at: SocketAddr, term: Option<u64>, now: Instant) {
         let Some(own) = self.0.iter_mut().find(|it| it.address == at) else { return };
         let was_interrupted = own.last_pass.is_some_and(|it| INTERRUPTION <= now - it);
         let has_lost_leader = was_interrupted && own.term.is_some() && own.term < term;
         own.probation = own.probation.saturating_sub(1);
         own.missed.clear();
+        own.awaited.clear();
         (own.last_pass, own.term, own.has_failed) = (Some(now), term, false);
         own.has_lost_leader = has_lost_leader;
         for other in self.0.iter_mut().filter(|it| it.address != at) {
@@ -95,10 +107,22 @@ impl Routing {
     }
 
     /// Records a failed check.
-    pub(super) fn fail(&mut self, at: SocketAddr) {
+    pub(crate) fn fail(&mut self, at: SocketAddr) {
         for backend in &mut self.0 {
             backend.has_failed |= backend.address == at;
             backend.missed.remove(&at);
+        }
+    }
+
+    /// Forgets the checks that a backend has missed, because none of its own is overdue.
+    pub(crate) fn excuse(&mut self, at: SocketAddr) {
+        self.0.iter_mut().filter(|it| it.address == at).for_each(|it| it.missed.clear());
+    }
+
+    /// Makes `other` pass its checks for several seconds before it leaves `at` behind. This lasts until `at` passes a check.
+    pub(crate) fn await_longer(&mut self, at: SocketAddr, other: SocketAddr) {
+        for backend in self.0.iter_mut().filter(|it| it.address == at) {
+            backend.awaited.insert(other);
         }
     }
 
@@ -106,11 +130,8 @@ impl Routing {
     ///
     /// The list has `at` itself after an election: etcd does not repeat a write that it has forwarded to the lost leader, so its client
     /// would wait 7 s for the failure.
-    pub(super) fn to_cut(&self, at: SocketAddr) -> Vec<SocketAddr> {
-        let is_due = |it: &&Backend| {
-            it.address == at && it.has_lost_leader
-                || it.missed.get(&at).is_some_and(|missed| BEHIND <= *missed)
-        };
+    pub(crate) fn to_cut(&self, at: SocketAddr) -> Vec<SocketAddr> {
+        let is_due = |it: &&Backend| it.address == at && it.has_lost_leader || it.is_behind(at);
         self.0.iter().filter(is_due).map(|it| it.address).collect()
     }
 

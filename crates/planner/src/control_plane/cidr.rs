@@ -57,6 +57,11 @@ impl Cidr {
         self.at(1)
     }
 
+    /// Returns the address that the DNS Service has by convention in a range of Services: the tenth.
+    pub fn dns_address(self) -> IpAddr {
+        self.at(10)
+    }
+
     /// Returns the address at this offset from the start of the range.
     pub fn at(self, offset: u8) -> IpAddr {
         match self.first {

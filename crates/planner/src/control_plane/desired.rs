@@ -23,7 +23,7 @@ use super::text::{
     AuditPolicy, Domain, Endpoint, EtcdEndpoint, Issuer, Prefix, Suite, UrlPath, Word,
 };
 use super::version::Version;
-use crate::host::{Metrics, Placement};
+use crate::host::{Certificates, Metrics, Placement};
 use crate::name::{ClusterName, Name, OnDestroy};
 
 /// The etcd cluster that stores the objects.
@@ -160,6 +160,8 @@ pub struct Spec {
     pub shutdown_delay: Duration,
     /// The address on which controller managers and schedulers serve metrics.
     pub metrics: Metrics,
+    /// The addresses to which the Service `kubernetes` leads. If empty, the API servers publish their own.
+    pub service_endpoints: BTreeSet<SocketAddr>,
     /// Values whose change restarts all components.
     pub restart_triggers: BTreeMap<String, String>,
     /// The age recipients of the recovery bundle. If empty, no bundle is kept.
@@ -237,6 +239,12 @@ impl Desired {
     /// Returns the address on which a node's API server listens.
     pub fn socket(&self, placement: Placement) -> SocketAddr {
         SocketAddr::new(placement.address, self.port)
+    }
+
+    /// Returns the state as which good certificates count if their renewal service is outdated. That service publishes
+    /// `service_endpoints`, so it must be current before the API servers restart and stop publishing themselves.
+    pub fn outdated_renewal(&self) -> Certificates {
+        if self.service_endpoints.is_empty() { Certificates::Due } else { Certificates::OtherNames }
     }
 
     /// Returns an edited copy without validating it. Use the copy only to compare rendered units and files.

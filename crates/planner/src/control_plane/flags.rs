@@ -123,7 +123,7 @@ fn api_server(desired: &Desired, placement: Placement, at: &Layout) -> Vec<Strin
         lines.retain(|it| !it.starts_with("--service-account-extend-token-expiration="));
     }
     // A Service endpoint must not be a loopback address.
-    if placement.is_local {
+    if placement.is_local || !desired.service_endpoints.is_empty() {
         lines.push("--endpoint-reconciler-type=none".to_owned());
     }
     // With the configuration file, `--anonymous-auth` must be absent, whatever its value.

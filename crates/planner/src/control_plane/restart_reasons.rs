@@ -72,6 +72,9 @@ const SETTINGS: &[(&str, CopySetting)] = &[
     }),
     ("`shutdown_delay` changed", |to, from| to.shutdown_delay = from.shutdown_delay),
     ("`metrics` changed", |to, from| to.metrics = from.metrics),
+    ("`service_endpoints` changed", |to, from| {
+        to.service_endpoints.clone_from(&from.service_endpoints);
+    }),
     ("`restart_triggers` changed", |to, from| {
         to.restart_triggers.clone_from(&from.restart_triggers);
     }),

@@ -82,6 +82,15 @@ pub enum Fault {
         /// True if the API server uses the proxy after its next start.
         is_in_unit: bool,
     },
+    /// The monitor of a load balancer gets no answer from that of another node.
+    SilentPeer {
+        /// The name of the other node.
+        peer: String,
+        /// The address and the error.
+        detail: String,
+    },
+    /// The backend of this name gets no new clients, because its host does not reach Services.
+    Withholds(String),
     /// A kernel setting of a node does not have the value that pods need, or will lose it.
     Sysctl(Overridden),
 }
@@ -146,6 +155,8 @@ impl Fault {
                 | Self::LoopbackExpires(_)
                 | Self::RestartPending(_)
                 | Self::LacksProxy { .. }
+                | Self::SilentPeer { .. }
+                | Self::Withholds(_)
                 | Self::Sysctl(Overridden { stops_traffic: false, .. })
         )
     }
@@ -173,6 +184,10 @@ impl Fault {
             Self::RestartPending(_) => "needs a restart to use updated packages",
             Self::LacksProxy { is_in_unit: true } => "needs a restart to use the etcd proxy",
             Self::LacksProxy { is_in_unit: false } => "does not use the etcd proxy",
+            Self::SilentPeer { peer, .. } => return format!("cannot learn the clients of {peer}"),
+            Self::Withholds(backend) => {
+                return format!("gives the API server {backend} no new clients");
+            }
             Self::Sysctl(it) if it.stops_traffic => {
                 return format!("cannot route pod traffic without {}", it.needed);
             }
@@ -222,6 +237,12 @@ impl Fault {
             Self::LacksProxy { is_in_unit: false } => {
                 "Apply the etcd cluster and the control plane while every member runs. The proxy cannot be used with `--egress-selector-config-file`, or if the name constraints of etcd's CA forbid the DNS name `etcd-member`.".to_owned()
             }
+            Self::SilentPeer { .. } => {
+                "Allow that TCP port between the load balancers. Without it the virtual IP still moves when its holder fails, but watches notice that only after 30 s or more.".to_owned()
+            }
+            Self::Withholds(_) => {
+                "Make that host a node, or repair its kube-proxy and pod network. Until then, its API server gets new clients only if no other is available.".to_owned()
+            }
             Self::Sysctl(it) => it.advice(),
         })
     }
@@ -231,7 +252,10 @@ impl Fault {
             Self::NotReady(checks) if !checks.is_empty() => {
                 format!("failed checks: {}", List(checks))
             }
-            Self::CutOff { detail, .. } => detail.clone(),
+            Self::CutOff { detail, .. } | Self::SilentPeer { detail, .. } => detail.clone(),
+            Self::Withholds(_) => {
+                "its host does not reach Services, so webhooks would fail".to_owned()
+            }
             Self::SharedAddress(address) | Self::UnheldAddress(address) => address.to_string(),
             Self::QuotaNearlyFull(percent) => format!("{percent} % used"),
             Self::DiskNearlyFull { path, percent } => format!("{percent} % used at {path}"),

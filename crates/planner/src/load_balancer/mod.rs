@@ -31,6 +31,7 @@
 mod desired;
 mod engine;
 mod interrupt;
+mod monitor;
 mod next;
 mod nginx;
 mod observed;
@@ -57,8 +58,8 @@ pub use self::desired::{
     Protocol, Spec, Timeouts, VirtualIp,
 };
 pub use self::engine::Engine;
+pub use self::monitor::peers;
 pub use self::next::{leave, next};
-pub use self::nginx::checks_unit;
 pub use self::observed::{
     Backend, Facts, FileState, Keepalived, NetworkConflicts, Node, Observed, Predecessor, Process,
     Running,

@@ -4,17 +4,15 @@
 //! it the listening socket, and marks failing backends in the copy of the configuration that Nginx reads.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use formats::nginx::{Checks, Page, server, status};
+use formats::nginx::{server, status};
 use formats::service::{Hardening, Service, Signal};
 
-use super::desired::{Balance, Desired, Placement, Protocol};
+use super::desired::{Balance, Desired, Placement};
 use super::engine::Engine;
+use super::monitor::checks;
 use super::proxy::{Digest, HEADER, Proxy};
-use super::text::Time;
 use super::units::{Files, PROXY_STOP_TIMEOUT, RESTART_DELAY, proxy_unit};
-use crate::name::ClusterName;
 
 /// The maximum number of backends. The status response lists them all, and must fit into one configuration token of 4096 bytes
 /// (`ngx_conf_read_token`).
@@ -88,61 +86,29 @@ stream {{
     )
 }
 
-fn checks(desired: &Desired, files: &Files) -> Checks {
-    let check = &desired.check;
-    let page = match &check.protocol {
-        Protocol::Https { ca, server_name, path } => Some(Page {
-            ca: files.ca(ca),
-            server_name: server_name.to_string(),
-            path: path.to_string(),
-        }),
-        Protocol::Tcp => None,
-    };
-    let [interval, fast_interval, timeout] =
-        [check.interval, check.fast_interval, check.timeout].map(Time::milliseconds);
-    let (fall, rise) = (check.fall.get(), check.rise.get());
-    Checks { page, interval, fast_interval, timeout, fall, rise }
-}
-
-/// Returns the name of the unit that checks Nginx's backends, such as `backend-checks-api`.
-pub fn checks_unit(name: &ClusterName) -> String {
-    format!("backend-checks-{name}")
-}
-
-/// Returns the services for Nginx and for its backend checks. Each keeps running if the other stops.
-pub(super) fn services(desired: &Desired, files: &Files) -> [Service; 2] {
+/// Returns the service of Nginx.
+pub(super) fn service(desired: &Desired, files: &Files) -> Service {
     let (config, run) = (files.proxy(Engine::Nginx), files.run());
-    let (name, checks) = (proxy_unit(Engine::Nginx, files.name()), checks_unit(files.name()));
-    let start =
-        |what: &str| [what, "--config", config.as_str(), "--run", run].map(str::to_owned).to_vec();
+    let name = proxy_unit(Engine::Nginx, files.name());
     let mut it = Service::new(&name, &format!("Nginx of {}", files.name()), &files.probe());
-    it.arguments = start("nginx");
+    it.arguments = ["nginx", "--config", &config, "--run", run].map(str::to_owned).to_vec();
     it.working_directory = Some(run.to_owned());
     it.runtime_directories = files.runtime_directories();
     it.reload = Some(Signal::Hup);
     it.open_files = Some(desired.open_files());
     (it.restart_delay, it.stop_timeout) = (RESTART_DELAY, PROXY_STOP_TIMEOUT);
-    let about = format!("health checks of {}", files.name());
-    let mut checker = Service::new(&checks, &about, &files.probe());
-    checker.arguments = start("check-backends");
-    checker.stop_timeout = Duration::from_secs(2);
-    checker.after = vec![format!("{name}.service")];
     if !files.is_local() {
         it.after = vec!["network-online.target".to_owned()];
         it.wants.clone_from(&it.after);
-        (it.is_killed_last, checker.is_killed_last) = (true, true);
+        it.is_killed_last = true;
         it.hardening =
             [Hardening::Privileges, Hardening::System, Hardening::Home, Hardening::Temporary]
                 .into();
         // Needed to bind low ports, switch user, and signal the unprivileged workers.
         let capabilities = ["CAP_NET_BIND_SERVICE", "CAP_SETUID", "CAP_SETGID", "CAP_KILL"];
         it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
-        // No `ProtectSystem`: each start of Nginx recreates the directory that the checker writes to, and the checker would lose write
-        // access.
-        checker.hardening = [Hardening::Privileges, Hardening::Home, Hardening::Memory].into();
-        checker.capabilities = Some(Vec::new());
     }
-    [it, checker].map(|it| files.connecting(it))
+    files.connecting(it)
 }
 
 #[cfg(test)]
@@ -150,8 +116,8 @@ mod tests {
     use formats::service::{Definition, parse, render_released};
 
     use super::*;
-    use crate::load_balancer::Spec;
     use crate::load_balancer::samples::{files, local, spec, with_virtual_ip};
+    use crate::load_balancer::{Spec, proxy_services};
 
     fn rendered(spec: Spec) -> Proxy {
         let desired = Desired::new(Spec { engine: Engine::Nginx, ..spec }).unwrap();
@@ -160,7 +126,7 @@ mod tests {
     }
 
     const WHOLE: &str = r#"# Written by terraform-provider-ha. The next apply undoes changes.
-# Health checks: {"page":{"authority":"/etc/balancer-api/ca-874cdb61.crt","server_name":"kubernetes","path":"/readyz"},"interval":500,"fast_interval":250,"timeout":300,"fall":2,"rise":2}
+# Health checks: {"page":{"authority":"/etc/balancer-api/ca-874cdb61.crt","server_name":"kubernetes","path":"/readyz"},"interval":500,"fast_interval":250,"timeout":300,"fall":2,"rise":2,"connect":300}
 include /usr/share/nginx/modules-available/mod-stream.con[f];
 include /usr/share/nginx/modules/mod-stream.con[f];
 
@@ -216,12 +182,14 @@ stream {
     fn runs_nginx_and_checks_apart() {
         let units = |spec: Spec| {
             let desired = Desired::new(Spec { engine: Engine::Nginx, ..spec }).unwrap();
-            services(&desired, &files(&desired)).map(|service| {
-                let definition = Definition::new(service).unwrap();
-                let text = render_released(&definition);
-                assert_eq!(parse(&definition.name, &text, ""), Ok(definition.clone()));
-                (definition.name.clone(), text)
-            })
+            <[Service; 2]>::try_from(proxy_services(&desired, &files(&desired))).unwrap().map(
+                |service| {
+                    let definition = Definition::new(service).unwrap();
+                    let text = render_released(&definition);
+                    assert_eq!(parse(&definition.name, &text, ""), Ok(definition.clone()));
+                    (definition.name.clone(), text)
+                },
+            )
         };
         let [(nginx, text), (checks, checker)] = units(spec());
         assert_eq!((nginx.as_str(), checks.as_str()), ("nginx-api", "backend-checks-api"));

@@ -17,7 +17,8 @@ use crate::name::Name;
 /// or starts a comment, since that would need a full parser (`doc/configuration.txt`, section 2.2).
 fn sections(text: &str) -> BTreeMap<String, Vec<Vec<&str>>> {
     let (mut found, mut head) = (BTreeMap::<_, Vec<_>>::new(), String::new());
-    for line in text.lines().skip(1) {
+    // The first two lines are comments.
+    for line in text.lines().skip(2) {
         assert!(!line.contains(['"', '\'', '\\', '#', '$']), "{line}");
         let words: Vec<_> = line.split_whitespace().collect();
         match words.first() {
@@ -65,7 +66,11 @@ fn read(text: &str, specified: &Spec) -> (Spec, SocketAddr) {
         Protocol::Https {
             ca: CaBundle::new(CA).unwrap(),
             server_name: name.parse().unwrap(),
-            path: after(sent, "uri").unwrap().parse().unwrap(),
+            path: after(sent, "uri")
+                .unwrap()
+                .replace("/readyz?exclude=etcd", "/readyz")
+                .parse()
+                .unwrap(),
         }
     });
     let bound = value(front, "bind");
@@ -229,11 +234,11 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn renders_haproxy_for_any_spec(specified in any_spec(), versions in any_versions()) {
+    fn renders_haproxy_for_any_spec(specified in any_spec()) {
         // An invalid spec is rejected, so there is no file to check.
         let Ok(desired) = Desired::new(specified) else { return Ok(()) };
         for placement in desired.nodes.values() {
-            let text = proxy(&desired, placement, versions, &files(&desired)).text;
+            let text = proxy(&desired, placement, &files(&desired)).text;
             let (found, bound) = read(&text, &desired);
             prop_assert_eq!(&found, &*desired);
             prop_assert_eq!(vec![bound], desired.binds(placement));
@@ -245,7 +250,7 @@ proptest! {
         let specified = Spec { engine: Engine::Nginx, metrics_port: None, ..specified };
         let Ok(desired) = Desired::new(specified) else { return Ok(()) };
         for placement in desired.nodes.values() {
-            let found = proxy(&desired, placement, Versions::default(), &files(&desired));
+            let found = proxy(&desired, placement, &files(&desired));
             let status = judge_nginx(&found.text);
             prop_assert_eq!(status.digest, found.digest.to_string());
             prop_assert_eq!(status.listens, desired.binds(placement));
@@ -255,7 +260,7 @@ proptest! {
             prop_assert_eq!(status.backends, expected);
             let servers = formats::nginx::backends(&found.text);
             prop_assert!(servers.iter().eq(desired.backends.values().collect::<BTreeSet<_>>()));
-            let checks = formats::nginx::Checks::of(&found.text).unwrap();
+            let checks = formats::balancer::Checks::of(&found.text).unwrap();
             prop_assert_eq!(checks.interval, desired.check.interval.milliseconds());
             let page = checks.page.map(|it| (it.server_name, it.path));
             let expected = match &desired.check.protocol {

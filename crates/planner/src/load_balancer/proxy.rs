@@ -6,17 +6,15 @@ use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
+pub use formats::balancer::BACKEND_SECTION;
 use sha256::Sha256;
 
 use super::desired::{Balance, Desired, MetricsAccess, Placement, Protocol};
 use super::engine::Engine;
+use super::monitor::checks;
 use super::nginx::nginx;
 use super::units::Files;
-use super::versions::Versions;
 use crate::name::Name;
-
-/// The name of the section that lists the backends.
-pub const BACKEND_SECTION: &str = "back";
 
 /// The first line of every generated configuration file.
 pub(super) const HEADER: &str =
@@ -42,16 +40,16 @@ pub struct Proxy {
 }
 
 /// Renders the proxy configuration of a node for the desired engine.
-pub fn proxy(desired: &Desired, placement: &Placement, versions: Versions, files: &Files) -> Proxy {
+pub fn proxy(desired: &Desired, placement: &Placement, files: &Files) -> Proxy {
     match desired.engine {
-        Engine::Haproxy => haproxy(desired, placement, versions, files),
+        Engine::Haproxy => haproxy(desired, placement, files),
         Engine::Nginx => nginx(desired, placement, files),
     }
 }
 
-fn haproxy(desired: &Desired, placement: &Placement, versions: Versions, files: &Files) -> Proxy {
+fn haproxy(desired: &Desired, placement: &Placement, files: &Files) -> Proxy {
     let options = options(desired, files);
-    let before = |description: &str| frame(desired, placement, versions, description);
+    let before = |description: &str| frame(desired, placement, files, description);
     let all = format!("{}{options}\n{}", before(""), ca(desired));
     let digest = Digest::of(&all);
     let mut text = before(&digest.0);
@@ -76,20 +74,15 @@ fn ca(desired: &Desired) -> &str {
 }
 
 /// Renders everything except the `server` lines, which can be appended to the final section.
-fn frame(
-    desired: &Desired,
-    placement: &Placement,
-    versions: Versions,
-    description: &str,
-) -> String {
-    let (timeouts, check) = (&desired.timeouts, &desired.check);
+fn frame(desired: &Desired, placement: &Placement, files: &Files, description: &str) -> String {
+    let (timeouts, check, checks) = (&desired.timeouts, &desired.check, checks(desired, files));
     // `transparent` lets HAProxy bind to the virtual IP while another node holds it.
     let foreign = if desired.virtual_ip.is_some() { " transparent" } else { "" };
     let bind = |it: SocketAddr| format!("    bind {it}{foreign}\n");
     let binds: String = desired.binds(placement).into_iter().map(bind).collect();
     let mut text = format!(
         "\
-{HEADER}global
+{HEADER}{line}global
     description {description}
     maxconn {connections}
     hard-stop-after {drain}
@@ -121,6 +114,7 @@ frontend probe
     bind unix@{probe} mode 666
     monitor-uri /alive
 ",
+        line = checks.line(),
         connections = desired.max_connections,
         drain = timeouts.drain,
         admin = Files::ADMIN,
@@ -152,21 +146,17 @@ frontend metrics
         Balance::Source => "balance source\n    hash-type consistent",
     };
     let _ = write!(text, "\nbackend {BACKEND_SECTION}\n    {balance}\n    option srvtcpka\n");
-    if let Protocol::Https { server_name, path, .. } = &check.protocol {
-        let (path, retains, returning) = if versions.can_drain_unready() && path.as_str() == READY {
-            (READY_WITHOUT_ETCD, KEEP_UNREADY_RULE, STICKY_RULES)
-        } else {
-            (path.as_str(), "", "")
-        };
+    if let Some(page) = &checks.page {
+        let (path, server_name) = (page.target(), &page.server_name);
         let _ = write!(
             text,
             "    option httpchk
     http-check send meth GET uri {path} ver HTTP/1.1 hdr Host {server_name}
-{retains}    http-check expect status 200
-{returning}"
+    http-check expect status 200
+"
         );
     }
-    text
+    text + STICKY_RULES
 }
 
 /// Renders the access rules for metrics. Each range gets its own line, because a line is limited to 64 words. `bytes(7)` skips the
@@ -188,38 +178,21 @@ fn metrics_rules(access: &MetricsAccess) -> String {
     text
 }
 
-/// The readiness endpoint of the Kubernetes API server.
-const READY: &str = "/readyz";
-
-/// The readiness endpoint with one etcd check instead of two.
-///
-/// While etcd stalls, an API server answers this within two seconds, and only one request per second waits that long (`newETCD3Check` in
-/// Kubernetes). Two consecutive checks therefore never time out, which would make the API server look hung.
-const READY_WITHOUT_ETCD: &str = "/readyz?exclude=etcd";
-
-/// The rule that drains an API server that cannot reach etcd, instead of marking it down. The server keeps its connections and gets no
-/// new ones, unless no server is ready: then clients return to their previous server. When etcd stalls, all servers are unready, and
-/// cutting every watch would gain nothing.
-///
-/// An unready API server lists its checks and prefixes the failed ones with `[-]`. A server that is shutting down is marked down,
-/// because it would reject requests on the connections that it kept.
-const KEEP_UNREADY_RULE: &str = "    http-check expect error-status L7OKC ! string [-]etcd\n";
-
-/// The rules that return a client to its previous server when no server is ready. This works for a drained server, but not for one that
-/// is down.
+/// The rules that return a client to its previous server while all servers fail their checks, as they do when etcd stalls.
 const STICKY_RULES: &str = "    stick-table type ipv6 size 10k expire 1d
     stick match src if { nbsrv(back) eq 0 }
     stick store-request src
+    force-persist if { nbsrv(back) eq 0 }
 ";
 
 const IDENTITY: &str = "    user haproxy\n    group haproxy\n    chroot /var/lib/haproxy\n";
 
-/// Renders the options of every `server` line. A backend that is marked down loses its connections at once, so that clients do not wait
-/// for it.
+/// Renders the options of every `server` line. A backend that is marked down keeps its connections: the monitor cuts them
+/// if their clients have a better place.
 fn options(desired: &Desired, files: &Files) -> String {
     let check = &desired.check;
     let mut text = format!(
-        "check inter {} fastinter {} downinter 1s fall {} rise {} on-marked-down shutdown-sessions",
+        "check inter {} fastinter {} fall {} rise {}",
         check.interval, check.fast_interval, check.fall, check.rise
     );
     if let Protocol::Https { ca, server_name, .. } = &check.protocol {
@@ -260,16 +233,17 @@ impl fmt::Display for Digest {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::load_balancer::Spec;
     use crate::load_balancer::samples::{files, spec, with_virtual_ip};
-    use crate::load_balancer::{Spec, Version};
 
     fn first(spec: Spec) -> Proxy {
         let desired = Desired::new(spec).unwrap();
         let placement = desired.nodes.values().next().unwrap();
-        proxy(&desired, placement, Versions::default(), &files(&desired))
+        proxy(&desired, placement, &files(&desired))
     }
 
-    const WHOLE: &str = r"# Written by terraform-provider-ha. The next apply undoes changes.
+    const WHOLE: &str = r#"# Written by terraform-provider-ha. The next apply undoes changes.
+# Health checks: {"page":{"authority":"/etc/balancer-api/ca-874cdb61.crt","server_name":"kubernetes","path":"/readyz"},"interval":500,"fast_interval":250,"timeout":300,"fall":2,"rise":2,"connect":300}
 global
     description DIGEST
     maxconn 8000
@@ -316,15 +290,18 @@ backend back
     balance leastconn
     option srvtcpka
     option httpchk
-    http-check send meth GET uri /readyz ver HTTP/1.1 hdr Host kubernetes
+    http-check send meth GET uri /readyz?exclude=etcd ver HTTP/1.1 hdr Host kubernetes
     http-check expect status 200
+    stick-table type ipv6 size 10k expire 1d
+    stick match src if { nbsrv(back) eq 0 }
+    stick store-request src
+    force-persist if { nbsrv(back) eq 0 }
     server cp1 10.0.0.21:6443 OPTIONS
     server cp2 10.0.0.22:6443 OPTIONS
     server cp3 10.0.0.23:6443 OPTIONS
-";
+"#;
 
-    const OPTIONS: &str = "check inter 500ms fastinter 250ms downinter 1s fall 2 rise 2 \
-        on-marked-down shutdown-sessions check-ssl verify required \
+    const OPTIONS: &str = "check inter 500ms fastinter 250ms fall 2 rise 2 check-ssl verify required \
         ca-file /etc/balancer-api/ca-874cdb61.crt check-sni kubernetes check-alpn http/1.1";
 
     #[test]
@@ -332,35 +309,6 @@ backend back
         let found = first(Spec { metrics_port: Some(8404), ..with_virtual_ip() });
         let text = WHOLE.replace("DIGEST", &found.digest.to_string()).replace("OPTIONS", OPTIONS);
         assert_eq!(found.text, text);
-    }
-
-    #[test]
-    fn keeps_connections_of_unready_backends() {
-        let text = |spec: Spec, version: &str| {
-            let desired = Desired::new(spec).unwrap();
-            let placement = desired.nodes.values().next().unwrap();
-            let versions =
-                Versions { haproxy: Version::of_package(version), ..Versions::default() };
-            proxy(&desired, placement, versions, &files(&desired)).text
-        };
-        let found = text(spec(), "2.4.0");
-        let lines = "    option httpchk
-    http-check send meth GET uri /readyz?exclude=etcd ver HTTP/1.1 hdr Host kubernetes
-    http-check expect error-status L7OKC ! string [-]etcd
-    http-check expect status 200
-    stick-table type ipv6 size 10k expire 1d
-    stick match src if { nbsrv(back) eq 0 }
-    stick store-request src
-    server cp1 ";
-        assert!(found.contains(lines), "{found}");
-        // The response format of any other path is unknown, so the version makes no difference.
-        let mut other = spec();
-        if let Protocol::Https { path, .. } = &mut other.check.protocol {
-            *path = "/health".parse().unwrap();
-        }
-        assert_eq!(text(other.clone(), "2.4.0"), text(other, "2.2.9"));
-        // With an older HAProxy, an unready server is simply marked down.
-        assert_eq!(text(spec(), "2.2.9"), first(spec()).text);
     }
 
     #[test]

@@ -3,11 +3,13 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use formats::balancer::{ADMIN_SOCKET, ALIVE_SOCKET, PEERS, REPORT};
 use formats::service::{Hardening, Service, Signal, Start};
 
 use super::desired::Desired;
 use super::engine::Engine;
-use super::nginx::{self, checks_unit};
+use super::monitor::{self, monitor_unit};
+use super::nginx;
 use super::text::{CaBundle, Interface};
 use crate::host::BINARIES;
 use crate::name::{ClusterName, DirPath, Name, TextError};
@@ -27,10 +29,10 @@ pub struct Files {
 impl Files {
     /// The name of HAProxy's admin socket. It is relative to the working directory, so that the root may exceed the length limit of a
     /// socket path.
-    pub const ADMIN: &str = "admin.sock";
+    pub const ADMIN: &str = ADMIN_SOCKET;
 
     /// The name of the socket that answers liveness checks.
-    pub const ALIVE: &str = "alive.sock";
+    pub const ALIVE: &str = ALIVE_SOCKET;
 
     /// Builds the paths for the named load balancer. `root` is empty unless the host is a local directory.
     ///
@@ -103,7 +105,7 @@ impl Files {
         let is_config = |it: Engine| name.strip_suffix(".good").unwrap_or(name) == it.config();
         is_config(Engine::Haproxy)
             || is_config(Engine::Nginx)
-            || name == "keepalived.conf"
+            || ["keepalived.conf", PEERS].contains(&name)
             || label.is_some_and(|hash| {
                 hash.len() == 8 && hash.bytes().all(|it| it.is_ascii_hexdigit())
             })
@@ -123,6 +125,16 @@ impl Files {
     /// Returns the path of keepalived's configuration file.
     pub fn vrrp(&self) -> String {
         format!("{}/keepalived.conf", self.directory)
+    }
+
+    /// Returns the path of the settings with which the monitor talks to the other nodes.
+    pub fn peers(&self) -> String {
+        format!("{}/{PEERS}", self.directory)
+    }
+
+    /// Returns the path of the monitor's report.
+    pub fn report(&self) -> String {
+        format!("{}/{REPORT}", self.run)
     }
 
     /// Returns the path of the permanently installed agent binary, which services run.
@@ -175,18 +187,18 @@ pub fn proxy_unit(engine: Engine, name: &ClusterName) -> String {
     format!("{}-{name}", engine.program())
 }
 
-/// Returns the names of an engine's units, the proxy first.
-pub fn proxy_units(engine: Engine, name: &ClusterName) -> Vec<String> {
-    let checks = (engine == Engine::Nginx).then(|| checks_unit(name));
-    [proxy_unit(engine, name)].into_iter().chain(checks).collect()
+/// Returns the names of an engine's units: the proxy and its monitor.
+pub fn proxy_units(engine: Engine, name: &ClusterName) -> [String; 2] {
+    [proxy_unit(engine, name), monitor_unit(engine, name)]
 }
 
 /// Returns the service definitions of the desired engine, in the order of [`proxy_units`].
 pub fn proxy_services(desired: &Desired, files: &Files) -> Vec<Service> {
-    match desired.engine {
-        Engine::Haproxy => vec![haproxy(desired, files)],
-        Engine::Nginx => nginx::services(desired, files).into(),
-    }
+    let proxy = match desired.engine {
+        Engine::Haproxy => haproxy(desired, files),
+        Engine::Nginx => nginx::service(desired, files),
+    };
+    vec![proxy, monitor::service(desired, files)]
 }
 
 /// Returns the HAProxy service. Its master process replaces the workers, and each new worker inherits the listening sockets.

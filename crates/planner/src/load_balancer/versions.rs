@@ -21,7 +21,7 @@ pub struct Versions {
     pub keepalived: Option<Version>,
 }
 
-/// The first release that supports each feature, according to HAProxy's `doc/configuration.txt` and `src/tcpcheck.c`, keepalived's
+/// The first release that supports each feature, according to HAProxy's `doc/configuration.txt`, keepalived's
 /// `vrrp/vrrp_parser.c`, and Nginx's `docs/xml/nginx/changes.xml`.
 mod since {
     use super::Version;
@@ -30,8 +30,6 @@ mod since {
     pub(super) const MAX_RELOADS: Version = Version(2, 0, 0);
     /// `http-check send`.
     pub(super) const CHECK_SEND: Version = Version(2, 2, 0);
-    /// `L7OKC` as `error-status` of `http-check expect`.
-    pub(super) const ERROR_STATUS_OK: Version = Version(2, 4, 0);
     /// `proxy_socket_keepalive`.
     pub(super) const SOCKET_KEEPALIVE: Version = Version(1, 15, 6);
     /// `unicast_fault_no_peer`.
@@ -59,11 +57,6 @@ impl fmt::Display for Version {
 }
 
 impl Versions {
-    /// Returns true if HAProxy can drain a backend based on the response to its health check.
-    pub(super) fn can_drain_unready(self) -> bool {
-        self.haproxy.is_some_and(|it| since::ERROR_STATUS_OK <= it)
-    }
-
     /// Returns true if keepalived supports `unicast_fault_no_peer`, or its version is unknown. Older versions log an unknown keyword.
     pub(super) fn supports_fault_no_peer(self) -> bool {
         self.keepalived.is_none_or(|it| since::FAULT_NO_PEER <= it)
@@ -111,27 +104,17 @@ mod tests {
     #[test]
     fn knows_features_of_distributions() {
         // Debian 11 to 14, Ubuntu 22.04 and 24.04, RHEL 8 to 10.
-        for (haproxy, keepalived, keeps, errors) in [
-            ("2.2.9-2+deb11u6", "1:2.1.5-0.2+deb11u1", false, false),
-            ("2.6.12-1+deb12u4", "1:2.2.7-1+b2", true, true),
-            ("3.0.11-1+deb13u4", "1:2.3.3-1", true, true),
-            ("3.2.26-1", "1:2.3.4-1+b2", true, true),
-            ("2.4.30-0ubuntu0.22.04.1", "1:2.2.4-0.2build1", true, false),
-            ("2.8.16-0ubuntu0.24.04.1", "1:2.2.8-1build2", true, true),
-            ("1.8.27-5.el8", "2.1.5-10.el8", false, false),
-            ("2.4.22-4.el9", "2.2.8-6.el9", true, true),
-            ("3.0.5-4.el10", "2.2.8-9.el10", true, true),
+        for (keepalived, expected) in [
+            ("1:2.2.4-0.2build1", false),
+            ("1:2.2.8-1build2", true),
+            ("2.1.5-10.el8", false),
+            ("2.2.8-6.el9", true),
         ] {
-            let it = Versions {
-                haproxy: Version::of_package(haproxy),
-                keepalived: Version::of_package(keepalived),
-                nginx: None,
-            };
-            let found = (it.can_drain_unready(), it.supports_fault_no_peer());
-            assert_eq!(found, (keeps, errors), "{haproxy}, {keepalived}");
+            let it =
+                Versions { keepalived: Version::of_package(keepalived), ..Versions::default() };
+            assert_eq!(it.supports_fault_no_peer(), expected, "{keepalived}");
         }
-        let unknown = Versions::default();
-        assert!(!unknown.can_drain_unready() && unknown.supports_fault_no_peer());
+        assert!(Versions::default().supports_fault_no_peer());
     }
 
     #[test]

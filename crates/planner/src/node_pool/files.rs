@@ -3,6 +3,7 @@
 //! [`Settings::files`] renders the files that containerd and the kubelet read when they start. [`Settings::stamped_files`] decides whether
 //! they have to restart. The files of [`registries`] are read at each pull, and need no restart.
 
+pub mod api_proxy;
 mod proxy;
 pub mod registries;
 mod stamped;
@@ -46,6 +47,8 @@ pub mod paths {
     pub const RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
     /// The pool's containerd unit, which takes precedence over the unit from a package.
     pub const RUNTIME_UNIT: &str = "/etc/systemd/system/containerd.service";
+    /// The settings of the proxy for the API.
+    pub const API_PROXY: &str = "/etc/kubelet/api-proxy.json";
     /// The kubelet unit.
     pub const KUBELET_UNIT: &str = "/etc/systemd/system/kubelet.service";
     /// Directory in which containerd looks for the settings of each registry.
@@ -89,9 +92,9 @@ pub struct ClusterSettings {
 }
 
 impl ClusterSettings {
-    /// Returns the address of the cluster DNS Service: by convention, the tenth address of the first Service range.
+    /// Returns the address of the cluster DNS Service, which is in the first Service range.
     pub(super) fn dns_address(&self) -> Option<IpAddr> {
-        self.service_cidrs.first().map(|it| it.at(10))
+        self.service_cidrs.first().map(|it| it.dns_address())
     }
 
     /// Returns the maximum number of nodes that can be assigned a pod address range.
@@ -144,6 +147,8 @@ pub struct Settings {
     pub has_cloud_provider: bool,
     /// Version and configuration of containerd.
     pub runtime: Runtime,
+    /// The port of the node's proxy for the API. `None` if the kubelet connects to the endpoint.
+    pub api_proxy: Option<u16>,
     /// Registry prefix of all image names.
     pub registry: String,
 }

@@ -27,7 +27,7 @@ mod tests;
 pub use self::addons::addons;
 pub use self::files::{
     ClusterSettings, HostSettings, Proxy, RESERVED_FIELDS, RESERVED_FLAGS, Runtime, Settings,
-    paths, registries, release_of_client, with_shims_killed_on_stop,
+    api_proxy, paths, registries, release_of_client, with_shims_killed_on_stop,
 };
 pub use self::next::{leave, next};
 pub use self::observed::{

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use formats::node::APPROVER_LEASE;
+use formats::node::{APPROVER_LEASE, DIGEST_ANNOTATION as DIGEST};
 use serde_json::{Value, json};
 use sha256::{Sha256, hex};
 
@@ -12,8 +12,6 @@ use super::ClusterSettings;
 use crate::control_plane::Cidr;
 use crate::kubernetes::ConfigMap;
 
-/// Annotation with the digest of the applied object. An object without it was not created by this provider.
-const DIGEST: &str = "terraform-ha.io/digest";
 /// Annotation with the name of the pool that keeps an add-on up to date.
 const OWNER: &str = "terraform-ha.io/pool";
 const RBAC: &str = "rbac.authorization.k8s.io";

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::binaries::binaries;
-use crate::lab::clients::{Clients, Lap};
+use crate::lab::clients::{Clients, Lap, Place};
 use crate::lab::control_plane::{LIMIT, VERSION};
 use crate::lab::network::End;
 use crate::lab::program::run;
@@ -49,6 +49,8 @@ pub enum Role {
     Controllers,
     /// The host holds the virtual IP, and has a follower.
     VirtualIp,
+    /// This host, which has a follower.
+    Host(usize),
 }
 
 /// A fault of one host, or of its etcd member.
@@ -71,8 +73,10 @@ pub enum Fault {
 /// The observations of one period.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// The measurements of the clients.
+    /// The measurements of the clients outside of the cluster.
     pub lap: Lap,
+    /// The measurements at the further places of the trial.
+    pub inside: Vec<Lap>,
     /// The number of controller managers and schedulers that exited, except on a host that lost its power.
     pub exits: usize,
     /// The number of connections that the etcd proxies cut.
@@ -82,30 +86,42 @@ pub struct Outcome {
 /// A cluster with running clients.
 pub struct Trial<'a> {
     on: &'a Topology<'a>,
-    clients: Clients,
+    /// The clients at each place, beginning with those outside.
+    clients: Vec<(Place, Clients)>,
 }
 
 impl<'a> Trial<'a> {
     /// Waits until the cluster is healthy, and starts the clients.
     pub fn start(on: &'a Topology<'a>) -> Self {
+        Self::with_places(on, &[])
+    }
+
+    /// Like [`Self::start`], with further clients at these places.
+    pub fn with_places(on: &'a Topology<'a>, inside: &[Place]) -> Self {
         on.until_healthy();
-        Self { on, clients: Clients::start(&on.kubeconfig) }
+        let start = |it: &Place| (it.clone(), Clients::start(&on.kubeconfig, it));
+        Self { on, clients: [Place::Outside].iter().chain(inside).map(start).collect() }
+    }
+
+    fn laps(&mut self) -> Vec<Lap> {
+        self.clients.iter_mut().map(|it| it.1.lap()).collect()
     }
 
     /// Observes the cluster during `work`.
     pub fn during(&mut self, what: &str, work: impl FnOnce()) -> Outcome {
         let on = self.on;
         let (controllers, proxies) = (on.controllers(), on.proxies());
-        self.clients.lap();
+        self.laps();
         work();
-        let lap = self.clients.lap();
+        let mut inside = self.laps();
+        let lap = inside.remove(0);
         let (running, now) = (on.controllers(), on.proxies());
         let is_on = |host: usize| on.lab.hosts[host].is_running();
         let exits = controllers.iter().filter(|it| is_on(it.0) && !running.contains(it)).count();
         let before =
             |process: Pid| proxies.iter().find(|it| it.0 == process).map_or(0, |it| it.1.cut);
         let cut = now.iter().map(|(process, status)| status.cut - before(*process)).sum();
-        let outcome = Outcome { lap, exits, cut };
+        let outcome = Outcome { lap, inside, exits, cut };
         eprintln!("{what}: {outcome:?}");
         outcome
     }
@@ -115,8 +131,10 @@ impl<'a> Trial<'a> {
         let (on, lab) = (self.on, self.on.lab);
         let host = on.choose(role, fault);
         // New clients spread over all API servers. The old ones have left the hosts of earlier faults.
-        self.clients.stop();
-        self.clients = Clients::start(&on.kubeconfig);
+        for (place, clients) in &mut self.clients {
+            clients.stop();
+            *clients = Clients::start(&on.kubeconfig, place);
+        }
         let (member, mut tracer) = (lab.process(host, "etcd").unwrap().0, None);
         let what = format!("{fault:?} of {role:?} h{host}");
         let during = self.during(&what, || {
@@ -203,6 +221,14 @@ impl Topology<'_> {
         });
     }
 
+    /// Returns the host that holds the virtual IP.
+    pub fn holder(&self) -> usize {
+        let all: Vec<_> = (0..self.lab.hosts.len()).collect();
+        until_within(LIMIT, "one holder", || {
+            <[usize; 1]>::try_from(self.lab.holders(&self.lab.virtual_ip(), &all)).ok()
+        })[0]
+    }
+
     fn controllers(&self) -> Vec<(usize, Pid)> {
         let on = |host: usize| CONTROLLERS.map(|it| Some((host, self.lab.process(host, it)?.0)));
         self.servers.iter().flat_map(|it| on(*it)).flatten().collect()
@@ -211,10 +237,7 @@ impl Topology<'_> {
     /// Chooses a host, and moves the leaders so that it has this role. A host that loses its power has no other role, if that can be
     /// arranged. Any other fault hits the member next to the leading controller manager, which is the worst case.
     fn choose(&self, role: Role, fault: Fault) -> usize {
-        let all: Vec<_> = (0..self.lab.hosts.len()).collect();
-        let holder = until_within(LIMIT, "one holder", || {
-            <[usize; 1]>::try_from(self.lab.holders(&self.lab.virtual_ip(), &all)).ok()
-        })[0];
+        let holder = self.holder();
         if fault == Fault::PowerLoss && role == Role::Controllers {
             self.move_controllers_from(holder);
         }
@@ -222,6 +245,7 @@ impl Topology<'_> {
         let is_unused = |host: usize| !used.iter().any(|it| it == self.lab.address(host));
         let host = match role {
             Role::VirtualIp => holder,
+            Role::Host(host) => host,
             Role::Controllers => leaders[0],
             _ if fault != Fault::PowerLoss && self.members.contains(&leaders[0]) => leaders[0],
             _ => *self

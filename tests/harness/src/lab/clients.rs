@@ -4,10 +4,22 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
+use rustix::process::Pid;
 use serde::Deserialize;
 
 use crate::lab::program::run;
 use crate::paths;
+
+/// The place from which clients reach the API.
+#[derive(Clone, Debug)]
+pub enum Place {
+    /// This machine, through the endpoint.
+    Outside,
+    /// The network of the pod with this process, through the Service `kubernetes`. These clients only write and watch.
+    Pod(Pid),
+    /// The kubelet of this node, which must run the pod `on-<node>`. `watches` is the time in which it reports a change of that pod.
+    Kubelet(&'static str),
+}
 
 /// The running clients. Dropping this value stops them.
 pub struct Clients {
@@ -31,7 +43,8 @@ pub struct Lap {
 }
 
 /// The longest time for which one client of each kind made no progress.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 pub struct Pauses {
     /// The time between two successful writes of a writer.
     pub writers: f64,
@@ -45,9 +58,20 @@ pub struct Pauses {
 
 impl Clients {
     /// Starts the clients, and waits until all of them work.
-    pub fn start(kubeconfig: &Path) -> Self {
+    pub fn start(kubeconfig: &Path, place: &Place) -> Self {
         let program = run(&paths::script("lab-clients"), &[]).unwrap();
-        let mut command = Command::new(program.trim());
+        let mut command =
+            Command::new(if matches!(place, Place::Pod(_)) { "nsenter" } else { program.trim() });
+        match place {
+            Place::Outside => &mut command,
+            Place::Pod(process) => command.args([
+                "--net",
+                &format!("--target={process}"),
+                program.trim(),
+                "-server=https://10.96.0.1",
+            ]),
+            Place::Kubelet(node) => command.args(["-node", node]),
+        };
         command.arg(kubeconfig).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().unwrap();
         let output = BufReader::new(process.stdout.take().unwrap());

@@ -12,6 +12,7 @@ pub mod host;
 pub mod kubeadm;
 pub mod migration;
 pub mod network;
+pub mod nodes;
 pub mod program;
 pub mod redundancy;
 pub mod stacked;

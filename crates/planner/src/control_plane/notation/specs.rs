@@ -30,6 +30,7 @@ pub(in crate::control_plane) fn spec(names: &str, version: &str) -> Spec {
             generation: 0,
         },
         route: Route::Direct,
+        service_endpoints: [].into(),
         restart_triggers: BTreeMap::new(),
         etcd_prefix: "/registry".parse().unwrap(),
         nodes: nodes.map(|it| (it.parse().unwrap(), placement(it))).collect(),

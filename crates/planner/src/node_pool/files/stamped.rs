@@ -48,6 +48,7 @@ fn later_settings(settings: &Settings) -> impl Iterator<Item = (&'static str, St
         ("extra_args", (!arguments.is_empty()).then(|| json!(arguments).to_string())),
         ("cloud_provider", settings.has_cloud_provider.then(|| "external".to_owned())),
         ("proxy", runtime.proxy.as_ref().map(|it| json!([it.url, it.no_proxy]).to_string())),
+        ("api_proxy", settings.api_proxy.map(|it| it.to_string())),
         ("runc_version", runtime.tools.runc.clone()),
         ("cni_plugins_version", runtime.tools.cni_plugins.clone()),
     ];

@@ -49,6 +49,7 @@ impl Node {
                 kubelet: kubelet.as_object().unwrap().clone(),
                 kubelet_arguments: Vec::new(),
                 has_cloud_provider: false,
+                api_proxy: None,
                 runtime: Runtime { config, ..Runtime::default() },
                 registry: "registry.k8s.io".to_owned(),
             },

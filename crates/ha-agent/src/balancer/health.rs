@@ -1,17 +1,14 @@
-//! The health of backends, derived from consecutive check results by the rules of HAProxy. Does no I/O.
+//! The health of Nginx's backends, derived from consecutive check results by the rules of HAProxy. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use formats::nginx::Checks;
+use formats::balancer::Checks;
 use tokio::time::Instant;
 
 /// The window within which failures of backends are assumed to share a cause, such as etcd losing its quorum.
 const TOGETHER: Duration = Duration::from_secs(5);
-
-/// The interval between checks of a backend that is down.
-const WHILE_DOWN: Duration = Duration::from_secs(1);
 
 /// The health state of all backends.
 #[derive(Debug)]
@@ -42,27 +39,22 @@ impl Health {
         Self { checks, backends: all.into_iter().map(backend).collect() }
     }
 
-    /// Records a check result. Returns true if the backend went up or down, and the delay until its next check.
-    pub(super) fn note(
-        &mut self,
-        at: SocketAddr,
-        succeeds: bool,
-        now: Instant,
-    ) -> (bool, Duration) {
-        let (checks, mut changes) = (&self.checks, false);
-        let Some(backend) = self.backends.get_mut(&at) else { return (false, WHILE_DOWN) };
+    /// Records a check result.
+    pub(super) fn note(&mut self, at: SocketAddr, succeeds: bool, now: Instant) {
+        let Some(backend) = self.backends.get_mut(&at) else { return };
         let is_up = backend.failing.is_none();
         backend.against = if succeeds == is_up { 0 } else { backend.against.saturating_add(1) };
-        let enough = if is_up { checks.fall } else { checks.rise };
+        let enough = if is_up { self.checks.fall } else { self.checks.rise };
         if enough <= backend.against {
-            (backend.failing, backend.against, changes) = (is_up.then_some(now), 0, true);
+            (backend.failing, backend.against) = (is_up.then_some(now), 0);
         }
-        let pause = match (backend.against, backend.failing) {
-            (0, None) => Duration::from_millis(checks.interval),
-            (0, Some(_)) => WHILE_DOWN,
-            _ => Duration::from_millis(checks.fast_interval),
-        };
-        (changes, pause)
+    }
+
+    /// Marks a backend as down, because others have left it behind.
+    pub(super) fn mark_down(&mut self, at: SocketAddr, now: Instant) {
+        if let Some(backend) = self.backends.get_mut(&at) {
+            (backend.failing, backend.against) = (backend.failing.or(Some(now)), 0);
+        }
     }
 
     /// Returns the backends that are down.
@@ -96,8 +88,7 @@ mod tests {
     }
 
     fn health(out: &[u16], now: Instant) -> Health {
-        let (interval, fast_interval, timeout, fall, rise) = (500, 250, 300, 2, 3);
-        let checks = Checks { page: None, interval, fast_interval, timeout, fall, rise };
+        let checks = Checks { rise: 3, ..Checks::of_api_servers(String::new()) };
         Health::new(checks, [at(1), at(2)].into(), &out.iter().copied().map(at).collect(), now)
     }
 
@@ -105,21 +96,12 @@ mod tests {
     fn counts_checks_in_a_row() {
         let now = Instant::now();
         let mut it = health(&[], now);
-        let mut check = |succeeds: bool, expected: (bool, u64)| {
-            let (changes, pause) = it.note(at(1), succeeds, now);
-            assert_eq!((changes, pause.as_millis()), (expected.0, u128::from(expected.1)));
-        };
-        check(true, (false, 500));
-        check(false, (false, 250));
-        check(true, (false, 500));
-        check(false, (false, 250));
-        check(false, (true, 1000));
-        check(true, (false, 250));
-        check(false, (false, 1000));
-        check(true, (false, 250));
-        check(true, (false, 250));
-        check(true, (true, 500));
-        assert_eq!(it.failing(), [].into());
+        for (result, is_down) in "ynynnynyyy".chars().zip("....ddddd.".chars()) {
+            it.note(at(1), result == 'y', now);
+            assert_eq!(it.failing().contains(&at(1)), is_down == 'd');
+        }
+        it.mark_down(at(2), now);
+        assert_eq!(it.failing(), [at(2)].into());
     }
 
     #[test]
@@ -130,7 +112,7 @@ mod tests {
             assert_eq!(it.out(), [at(1)].into());
             let later = begin + Duration::from_secs(pause);
             it.note(at(2), false, later);
-            assert!(it.note(at(2), false, later).0);
+            it.note(at(2), false, later);
             assert_eq!(it.failing(), [at(1), at(2)].into());
             assert_eq!(it.out(), out.into_iter().collect());
         }

@@ -14,7 +14,7 @@ use std::process::Command;
 use formats::nginx::listens;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 
-use crate::options::Nginx;
+use crate::options::Balancer;
 
 const PROGRAM: &str = "/usr/sbin/nginx";
 /// The environment variable that lists inherited sockets: descriptor numbers, each followed by `;`.
@@ -23,21 +23,24 @@ const SOCKETS: &str = "NGINX";
 const WAITING: i32 = 511;
 
 /// Replaces this process with Nginx. Returns only on failure.
-pub(crate) fn start(args: &Nginx) -> io::Error {
+pub(crate) fn start_nginx(args: &Balancer) -> io::Error {
     let sockets = match prepare(args) {
         Ok(sockets) => sockets,
         Err(error) => return error,
     };
     let number = |it: &OwnedFd| format!("{};", it.as_raw_fd());
     let numbers: String = sockets.iter().map(number).collect();
-    let error =
-        Command::new(PROGRAM).arg("-c").arg(super::running(&args.run)).env(SOCKETS, numbers).exec();
+    let error = Command::new(PROGRAM)
+        .arg("-c")
+        .arg(super::nginx::running(&args.run))
+        .env(SOCKETS, numbers)
+        .exec();
     io::Error::new(error.kind(), format!("cannot run {PROGRAM}: {error}"))
 }
 
-fn prepare(args: &Nginx) -> io::Result<Vec<OwnedFd>> {
+fn prepare(args: &Balancer) -> io::Result<Vec<OwnedFd>> {
     let config = fs::read_to_string(&args.config)?;
-    fs::write(super::running(&args.run), &config)?;
+    fs::write(super::nginx::running(&args.run), &config)?;
     for entry in fs::read_dir(&args.run)? {
         let path = entry?.path();
         // A killed Nginx leaves its Unix socket behind, and the next Nginx could not bind to that path.
@@ -88,7 +91,7 @@ mod tests {
         fs::create_dir(&run).unwrap();
         fs::write(run.join("alive.sock"), "").unwrap();
         fs::write(&config, "listen 127.0.0.1:0 so_keepalive=on;\n").unwrap();
-        let args = Nginx { config, run };
+        let args = Balancer { config, run };
         assert_eq!(prepare(&args).unwrap().len(), 1);
         let text = fs::read_to_string(args.run.join("nginx.conf")).unwrap();
         assert_eq!(text, "listen 127.0.0.1:0 so_keepalive=on;\n");

@@ -1,0 +1,161 @@
+//! The files through which the provider and the monitor of a load balancer communicate (ADR 0031).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+use serde::{Deserialize, Serialize};
+
+/// The name of the file with the [`Peers`], next to the proxy's configuration.
+pub const PEERS: &str = "peers.json";
+
+/// The name of the file with the [`Report`], in the proxy's runtime directory.
+pub const REPORT: &str = "monitor.json";
+
+/// The name of HAProxy's admin socket, in the proxy's runtime directory.
+pub const ADMIN_SOCKET: &str = "admin.sock";
+
+/// The name of the socket that answers liveness checks, in the proxy's runtime directory.
+pub const ALIVE_SOCKET: &str = "alive.sock";
+
+/// The name of the section of HAProxy's configuration that lists the backends.
+pub const BACKEND_SECTION: &str = "back";
+
+/// Prefix of the comment line that holds the [`Checks`]. They are part of the proxy's configuration, so that restoring an older file also
+/// restores its checks.
+const CHECKS: &str = "# Health checks: ";
+
+/// Health check settings for backends. Times are in milliseconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checks {
+    /// Page to request. With `None`, a successful connection is enough.
+    pub page: Option<Page>,
+    /// Time between two checks.
+    pub interval: u64,
+    /// Time between two checks while the state of a backend is in doubt.
+    pub fast_interval: u64,
+    /// Time after which an unanswered check puts the backend in doubt.
+    pub timeout: u64,
+    /// Number of consecutive failures that take a backend out of service.
+    pub fall: u8,
+    /// Number of consecutive successes that put a backend back into service.
+    pub rise: u8,
+    /// The proxy's timeout for connecting to a backend. Earlier versions did not write it.
+    #[serde(default)]
+    pub connect: u64,
+}
+
+/// A page that is requested over TLS and must return status 200.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Page {
+    /// Path on the host of the trusted CA certificates.
+    #[serde(rename = "authority")]
+    pub ca: String,
+    /// The name in the certificate of every backend.
+    pub server_name: String,
+    /// URL path of the page.
+    pub path: String,
+}
+
+/// The settings with which the nodes of a virtual IP talk to each other. Only root may read the file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Peers {
+    /// The key that authenticates the messages. All nodes have the same one.
+    pub key: String,
+    /// The address on which this node answers the others.
+    pub own: SocketAddr,
+    /// The addresses of the other nodes, by node name.
+    pub others: BTreeMap<String, SocketAddr>,
+    /// The addresses to which clients connect, the virtual IP first.
+    pub fronts: Vec<SocketAddr>,
+    /// The path of a file that exists while keepalived runs.
+    pub keepalived: String,
+}
+
+/// The findings of a running monitor.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// The backends whose hosts the monitor has asked whether they reach Services.
+    pub asked: BTreeSet<SocketAddr>,
+    /// The backends that get no new clients, because their hosts do not reach Services.
+    pub withheld: BTreeSet<SocketAddr>,
+    /// True if the node leaves the virtual IP to others, because only they reach a backend.
+    pub yields: bool,
+    /// The address and the error of each node that has not answered for several seconds, by node name.
+    pub silent_peers: BTreeMap<String, String>,
+}
+
+impl Checks {
+    /// Renders the checks as a comment line of the configuration file.
+    pub fn line(&self) -> String {
+        // Serialising these fields cannot fail.
+        format!("{CHECKS}{}\n", serde_json::to_string(self).unwrap_or_default())
+    }
+
+    /// Reads the checks from a configuration file. Returns `None` if it has none.
+    pub fn of(config: &str) -> Option<Self> {
+        let line = config.lines().find_map(|it| it.strip_prefix(CHECKS))?;
+        serde_json::from_str(line).ok()
+    }
+
+    /// Returns the checks of API servers whose certificates the CAs in the file `ca` have signed.
+    pub fn of_api_servers(ca: String) -> Self {
+        let page = Page { ca, server_name: "kubernetes".to_owned(), path: "/readyz".to_owned() };
+        Self {
+            page: Some(page),
+            interval: 500,
+            fast_interval: 250,
+            timeout: 300,
+            fall: 2,
+            rise: 2,
+            connect: 0,
+        }
+    }
+}
+
+impl Page {
+    /// Returns the path to request. An API server's `/readyz` has two checks of etcd, and this path keeps one.
+    ///
+    /// While etcd stalls, only one request per second waits for it, for two seconds (`newETCD3Check` in Kubernetes). Two consecutive
+    /// requests therefore never time out, which would make the API server look hung.
+    pub fn target(&self) -> &str {
+        if self.path == "/readyz" { "/readyz?exclude=etcd" } else { &self.path }
+    }
+}
+
+impl Peers {
+    /// Returns true if a node has this address.
+    pub fn is_peer(&self, address: IpAddr) -> bool {
+        self.others.values().any(|it| it.ip() == address)
+    }
+}
+
+/// Returns the addresses in the `server` lines of an HAProxy configuration.
+pub fn haproxy_backends(config: &str) -> BTreeSet<SocketAddr> {
+    let lines = config.lines().filter_map(|it| it.trim().strip_prefix("server "));
+    lines.filter_map(|it| it.split(' ').nth(1)?.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_checks_and_backends() {
+        let checks = Checks::of_api_servers("/etc/ca.crt".to_owned());
+        let servers =
+            "    timeout server 1s\n    server a 10.0.0.1:6443 check\n    server b [::1]:1 check\n";
+        let config = format!("# a\n{}{servers}", checks.line());
+        assert_eq!((Checks::of(&config), Checks::of(servers)), (Some(checks), None));
+        assert_eq!(
+            haproxy_backends(&config),
+            ["10.0.0.1:6443", "[::1]:1"].map(|it| it.parse().unwrap()).into()
+        );
+    }
+
+    #[test]
+    fn reads_checks_of_released_nginx_file() {
+        let line = r#"# Health checks: {"page":{"authority":"/etc/ca.crt","server_name":"kubernetes","path":"/readyz"},"interval":500,"fast_interval":250,"timeout":300,"fall":2,"rise":2}"#;
+        assert_eq!(Checks::of(line), Some(Checks::of_api_servers("/etc/ca.crt".to_owned())));
+    }
+}

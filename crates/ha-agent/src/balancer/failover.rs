@@ -1,0 +1,267 @@
+//! The monitor's work for the virtual IP: waking the clients of a former holder, and yielding the address to a node with a backend.
+//!
+//! keepalived moves the address without this module, and never waits for it.
+#![expect(clippy::disallowed_methods, reason = "follows the other nodes by the clock")]
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use formats::balancer::{ALIVE_SOCKET, PEERS, Peers};
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::peers::{self, Clients, Link, State};
+use super::service::{Shared, TICK, changed};
+use super::{sockets, tickle};
+use crate::daemon::{in_background, log, log_once};
+use crate::keepalived::{address_hook, probe};
+use crate::options::Balancer;
+use crate::proxy::Routing;
+
+/// The pauses before the rounds of tickles, in milliseconds. The network may take a while to find the new holder, and a client answers
+/// one such segment in 500 ms.
+const ROUNDS: [u64; 8] = [0, 200, 600, 600, 1500, 3000, 6000, 12_000];
+
+/// The age at which a list of clients is dropped. They have noticed by their own pings by then.
+const LIST_LIFETIME: Duration = Duration::from_mins(1);
+
+/// The time after which a node that does not answer is reported.
+const SILENCE: Duration = Duration::from_secs(5);
+
+/// The time for which another node's lead makes this node yield.
+const YIELD_TIME: Duration = Duration::from_secs(2);
+
+/// The pause between two liveness checks of the proxy, and after a failed connection to another node.
+const PAUSE: Duration = Duration::from_secs(1);
+
+struct Failover<'a> {
+    peers: Peers,
+    shared: &'a Shared,
+    /// The state that this node tells the others.
+    own: watch::Sender<State>,
+    /// The time since which this node holds the virtual IP.
+    held_since: Cell<Option<Instant>>,
+    /// True if the proxy and keepalived run.
+    is_eligible: Cell<bool>,
+    /// The nodes, judged like backends: a node passes a check whenever one of its backends does.
+    routing: RefCell<Routing>,
+    /// The last time at which another node has left this one behind.
+    left_behind: Cell<Option<Instant>>,
+    others: Vec<Other>,
+}
+
+#[derive(Default)]
+struct Other {
+    /// The clients of the node when it was last known to hold the virtual IP, and that time.
+    clients: RefCell<Option<(Clients, Instant)>>,
+    /// True if the node has said that it holds the virtual IP, and has not failed to answer since.
+    holds: Cell<bool>,
+}
+
+/// Follows the settings file, which exists only with a virtual IP. Never returns.
+pub(super) async fn run(args: &Balancer, shared: &Shared) {
+    let (path, mut text) = (args.config.with_file_name(PEERS), String::new());
+    loop {
+        let work = async {
+            let Ok(peers) = serde_json::from_str(&text) else {
+                return std::future::pending().await;
+            };
+            Failover::new(peers, shared).run(&args.run).await;
+        };
+        text = tokio::select! {
+            () = work => return,
+            text = changed(&path, &text) => text,
+        };
+        let mut report = shared.report.borrow_mut();
+        report.yields = false;
+        report.silent_peers.clear();
+    }
+}
+
+impl<'a> Failover<'a> {
+    fn new(peers: Peers, shared: &'a Shared) -> Self {
+        let mut routing = Routing::default();
+        routing.set(&peers.others.values().copied().chain([peers.own]).collect::<Vec<_>>());
+        Self {
+            others: peers.others.iter().map(|_| Other::default()).collect(),
+            peers,
+            shared,
+            own: watch::Sender::default(),
+            held_since: Cell::default(),
+            is_eligible: Cell::default(),
+            routing: RefCell::new(routing),
+            left_behind: Cell::default(),
+        }
+    }
+
+    async fn run(&self, run: &Path) {
+        let others = self
+            .peers
+            .others
+            .iter()
+            .zip(&self.others)
+            .map(|((name, at), it)| self.follow(name, *at, it));
+        tokio::join!(
+            self.serve(),
+            self.follow_services(run),
+            self.follow_address(),
+            join_all(others)
+        );
+    }
+
+    async fn serve(&self) {
+        let mut logged = None;
+        loop {
+            // The host may not have its address yet.
+            let error = peers::serve(&self.peers, self.own.subscribe()).await.err();
+            log_once(
+                &mut logged,
+                error
+                    .map(|it| format!("cannot answer the other nodes on {}: {it}", self.peers.own)),
+            );
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn follow_services(&self, run: &Path) {
+        loop {
+            let socket = run.join(ALIVE_SOCKET);
+            let is_alive = in_background(move || probe::ask(&socket, PAUSE))
+                .await
+                .is_ok_and(|it| probe::is_alive(&it));
+            self.is_eligible.set(is_alive && Path::new(&self.peers.keepalived).exists());
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn follow_address(&self) {
+        let mut logged = None;
+        loop {
+            let holds = self.peers.fronts.first().is_some_and(|it| address_hook::is_here(it.ip()));
+            self.held_since.set(holds.then(|| self.held_since.get().unwrap_or_else(Instant::now)));
+            self.wake_clients();
+            let clients = holds.then(|| self.clients()).transpose();
+            log_once(
+                &mut logged,
+                clients.as_ref().err().map(|it| format!("cannot list the clients: {it}")),
+            );
+            let can_serve = self.is_eligible.get() && self.shared.reaches_backend.get();
+            self.own.send_replace(State {
+                holds,
+                can_serve,
+                passes: self.shared.passes.get(),
+                clients: clients.ok().flatten(),
+            });
+            self.decide_on_yielding();
+            sleep(TICK).await;
+        }
+    }
+
+    fn clients(&self) -> io::Result<Clients> {
+        let of = |front: &SocketAddr| {
+            Ok((*front, sockets::accepted_at(*front)?.iter().map(|it| it.remote).collect()))
+        };
+        self.peers.fronts.iter().map(of).collect()
+    }
+
+    fn has_backend(&self) -> bool {
+        self.shared.reaches_backend.get() || self.shared.proxy_reaches_backend.get()
+    }
+
+    fn decide_on_yielding(&self) {
+        let yields = !self.has_backend()
+            && self.left_behind.get().is_some_and(|it| it.elapsed() < YIELD_TIME);
+        if yields != std::mem::replace(&mut self.shared.report.borrow_mut().yields, yields) {
+            log(if yields {
+                "leaving the virtual IP to another node, which reaches a backend"
+            } else {
+                "this node may hold the virtual IP again"
+            });
+        }
+    }
+
+    /// Wakes the clients of each node that has lost the virtual IP to this one.
+    fn wake_clients(&self) {
+        let Some(since) = self.held_since.get() else { return };
+        for other in &self.others {
+            let taken = other.clients.borrow_mut().take_if(|it| it.1 < since || !other.holds.get());
+            if let Some((mut clients, _)) = taken.filter(|it| it.1.elapsed() < LIST_LIFETIME) {
+                clients.retain(|front, _| self.peers.fronts.contains(front));
+                tokio::spawn(wake(Arc::new(clients)));
+            }
+        }
+    }
+
+    /// Asks another node for its state again and again.
+    async fn follow(&self, name: &str, at: SocketAddr, other: &Other) {
+        let (mut heard, mut logged) = (Instant::now(), None);
+        loop {
+            let mut last = State::default();
+            let Err::<Infallible, io::Error>(error) = async {
+                let mut link = Link::open(&self.peers, at).await?;
+                loop {
+                    let mut state = link.ask().await?;
+                    (heard, logged) = (Instant::now(), None);
+                    self.shared.report.borrow_mut().silent_peers.remove(name);
+                    other.holds.set(state.holds);
+                    if let Some(clients) = state.clients.take() {
+                        other.clients.replace(Some((clients, heard)));
+                    }
+                    self.compare(at, &last, &state);
+                    last = state;
+                    sleep(TICK).await;
+                }
+            }
+            .await;
+            other.holds.set(false);
+            self.routing.borrow_mut().fail(at);
+            if SILENCE <= heard.elapsed() {
+                self.shared
+                    .report
+                    .borrow_mut()
+                    .silent_peers
+                    .insert(name.to_owned(), format!("{at}: {error}"));
+                log_once(&mut logged, Some(format!("{name} does not answer on {at}: {error}")));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Applies the rule for backends to the nodes: this node is left behind if another had a backend while it had none.
+    fn compare(&self, at: SocketAddr, last: &State, now: &State) {
+        let (mut routing, own) = (self.routing.borrow_mut(), self.peers.own);
+        if !now.can_serve {
+            routing.fail(at);
+        } else if !last.can_serve {
+            routing.await_longer(own, at);
+        } else if now.passes != last.passes {
+            routing.pass(at, None, Instant::now());
+        }
+        if self.has_backend() {
+            routing.pass(own, None, Instant::now());
+        } else if routing.to_cut(at).contains(&own) {
+            self.left_behind.set(Some(Instant::now()));
+        }
+    }
+}
+
+async fn wake(clients: Arc<Clients>) {
+    let count: usize = clients.values().map(BTreeSet::len).sum();
+    log(&format!("waking {count} clients of the former holder of the virtual IP"));
+    let mut logged = None;
+    for pause in ROUNDS {
+        sleep(Duration::from_millis(pause)).await;
+        let clients = Arc::clone(&clients);
+        let sent = in_background(move || {
+            clients.iter().try_for_each(|(front, clients)| tickle::send(*front, clients))
+        });
+        log_once(&mut logged, sent.await.err().map(|it| format!("cannot wake the clients: {it}")));
+    }
+}

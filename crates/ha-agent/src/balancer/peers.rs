@@ -1,0 +1,217 @@
+//! The messages between the nodes of a virtual IP.
+//!
+//! Each node keeps a TCP connection to each other node, and asks it for its [`State`] several times a second. A message is its length, a
+//! JSON body and an HMAC. The HMAC of an answer also covers the question, which is random, so an old answer is worthless.
+#![expect(clippy::disallowed_methods, reason = "listens on a port")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use formats::balancer::Peers;
+use ring::hmac;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// The timeout of a connection attempt, and of an answer.
+const LIMIT: Duration = Duration::from_secs(2);
+
+/// The time after which a connection without a question is closed.
+const IDLE_LIMIT: Duration = Duration::from_secs(10);
+
+/// The maximum sizes of the bodies, in bytes. An answer has room for 300,000 clients.
+const MAX_QUESTION_BYTES: u32 = 256;
+const MAX_ANSWER_BYTES: u32 = 16 << 20;
+
+/// The maximum number of connections from other nodes.
+const MAX_CONNECTIONS: usize = 512;
+
+/// The addresses of the clients of each address and port of the load balancer.
+pub(super) type Clients = BTreeMap<SocketAddr, BTreeSet<SocketAddr>>;
+
+/// The state of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct State {
+    /// True if the node holds the virtual IP.
+    pub(super) holds: bool,
+    /// True if its proxy and keepalived run, and a backend answers it.
+    pub(super) can_serve: bool,
+    /// A number that changes whenever a backend passes a check of the node.
+    pub(super) passes: u64,
+    /// The clients, if the node holds the virtual IP. `None` in an answer also if the asking node has this list already.
+    pub(super) clients: Option<Clients>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Question {
+    nonce: [u8; 16],
+    /// The digest of the clients that the asking node knows.
+    known: u64,
+}
+
+fn digest(clients: Option<&Clients>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    clients.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// A connection between two nodes.
+pub(super) struct Link {
+    stream: TcpStream,
+    key: hmac::Key,
+    /// The address of the node that answers. Each HMAC covers it, so no node's answer passes for that of another.
+    server: String,
+    /// The clients in the last answer that had any.
+    known: Option<Clients>,
+}
+
+impl Link {
+    fn new(stream: TcpStream, peers: &Peers, server: SocketAddr) -> io::Result<Self> {
+        stream.set_nodelay(true)?;
+        let key = hmac::Key::new(hmac::HMAC_SHA256, peers.key.as_bytes());
+        Ok(Self { stream, key, server: server.to_string(), known: None })
+    }
+
+    /// Connects to another node.
+    pub(super) async fn open(peers: &Peers, at: SocketAddr) -> io::Result<Self> {
+        let socket = if at.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        socket.bind(SocketAddr::new(peers.own.ip(), 0))?;
+        Self::new(
+            timeout(LIMIT, socket.connect(at)).await.map_err(|_| io::ErrorKind::TimedOut)??,
+            peers,
+            at,
+        )
+    }
+
+    /// Asks the other node for its state.
+    pub(super) async fn ask(&mut self) -> io::Result<State> {
+        let nonce = ring::rand::generate(&ring::rand::SystemRandom::new())
+            .map_err(|_| io::Error::other("no random numbers"))?
+            .expose();
+        let question = Question { nonce, known: digest(self.known.as_ref()) };
+        let exchange = async {
+            self.send(&question, b"").await?;
+            self.receive::<State>(MAX_ANSWER_BYTES, &nonce).await
+        };
+        let mut state = timeout(LIMIT, exchange).await.map_err(|_| io::ErrorKind::TimedOut)??;
+        self.known = state.clients.take().or(self.known.take()).filter(|_| state.holds);
+        Ok(State { clients: self.known.clone(), ..state })
+    }
+
+    async fn answer(&mut self, own: &watch::Receiver<State>) -> io::Result<()> {
+        let question: Question = self.receive(MAX_QUESTION_BYTES, b"").await?;
+        let mut state = own.borrow().clone();
+        state.clients.take_if(|it| digest(Some(it)) == question.known);
+        self.send(&state, &question.nonce).await
+    }
+
+    fn signed(&self, nonce: &[u8], body: &[u8]) -> Vec<u8> {
+        [format!("{} {}\n", self.server, nonce.len()).as_bytes(), nonce, body].concat()
+    }
+
+    async fn send(&mut self, body: &impl Serialize, nonce: &[u8]) -> io::Result<()> {
+        let body = serde_json::to_vec(body)?;
+        let length = u32::try_from(body.len()).map_err(io::Error::other)?;
+        let tag = hmac::sign(&self.key, &self.signed(nonce, &body));
+        self.stream.write_all(&[&length.to_be_bytes()[..], &body, tag.as_ref()].concat()).await
+    }
+
+    async fn receive<T: DeserializeOwned>(&mut self, limit: u32, nonce: &[u8]) -> io::Result<T> {
+        let closed = |_| {
+            io::Error::other(
+                "the node has closed the connection; it may have another key, or not know this node",
+            )
+        };
+        let length = self.stream.read_u32().await.map_err(closed)?;
+        if limit < length {
+            return Err(io::Error::other("the message is too long"));
+        }
+        let (mut body, mut tag) = (vec![0; length as usize], [0; 32]);
+        self.stream.read_exact(&mut body).await?;
+        self.stream.read_exact(&mut tag).await?;
+        hmac::verify(&self.key, &self.signed(nonce, &body), &tag)
+            .map_err(|_| io::Error::other("the message is not authentic"))?;
+        Ok(serde_json::from_slice(&body)?)
+    }
+}
+
+/// Answers the other nodes with the state in `own`. Returns only if the port cannot be used.
+pub(super) async fn serve(peers: &Peers, own: watch::Receiver<State>) -> io::Result<()> {
+    let (listener, mut links) = (TcpListener::bind(peers.own).await?, JoinSet::new());
+    loop {
+        let (stream, from) = listener.accept().await?;
+        while links.try_join_next().is_some() {}
+        if peers.is_peer(from.ip())
+            && links.len() < MAX_CONNECTIONS
+            && let Ok(mut link) = Link::new(stream, peers, peers.own)
+        {
+            let own = own.clone();
+            links.spawn(async move {
+                while matches!(timeout(IDLE_LIMIT, link.answer(&own)).await, Ok(Ok(()))) {}
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the settings of a node on the loopback interface, whose only peer has the same address.
+    async fn node() -> Peers {
+        let own = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        Peers {
+            key: "key".to_owned(),
+            own,
+            others: [("b".to_owned(), own)].into(),
+            fronts: Vec::new(),
+            keepalived: String::new(),
+        }
+    }
+
+    #[tokio::test]
+    async fn answers_only_peers_with_key() {
+        let peers = node().await;
+        let clients = Clients::from([(peers.own, ["[::1]:1".parse().unwrap()].into())]);
+        let state = State { holds: true, can_serve: true, passes: 7, clients: Some(clients) };
+        let own = watch::Sender::new(state.clone());
+        let asked = async {
+            let mut link = Link::open(&peers, peers.own).await.unwrap();
+            // The second answer omits the clients.
+            assert_eq!(
+                [link.ask().await.unwrap(), link.ask().await.unwrap()],
+                [state.clone(), state]
+            );
+            own.send_replace(State::default());
+            assert_eq!(link.ask().await.unwrap(), State::default());
+            let other_key = Peers { key: "other".to_owned(), ..peers.clone() };
+            let other_address = Peers { own: "127.0.0.2:0".parse().unwrap(), ..peers.clone() };
+            for stranger in [other_key, other_address] {
+                Link::open(&stranger, peers.own).await.unwrap().ask().await.unwrap_err();
+            }
+        };
+        tokio::select! {
+            biased;
+            ended = serve(&peers, own.subscribe()) => panic!("{ended:?}"),
+            () = asked => {}
+        }
+    }
+
+    #[tokio::test]
+    async fn refuses_answer_to_other_question() {
+        let peers = node().await;
+        let listener = TcpListener::bind(peers.own).await.unwrap();
+        let mut link = Link::open(&peers, peers.own).await.unwrap();
+        let mut replayer =
+            Link::new(listener.accept().await.unwrap().0, &peers, peers.own).unwrap();
+        replayer.send(&State::default(), &[0; 16]).await.unwrap();
+        assert_eq!(link.ask().await.unwrap_err().to_string(), "the message is not authentic");
+    }
+}

@@ -1,0 +1,162 @@
+//! The established TCP connections of this host, listed and closed through the kernel's socket diagnostics (sock_diag(7)).
+#![expect(clippy::disallowed_methods, reason = "reads the processes of the proxy")]
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::{fs, io};
+
+use rustix::net::{
+    AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, send, socket_with,
+};
+
+/// The types of messages.
+const ERROR: u16 = 2;
+const DONE: u16 = 3;
+const LIST: u16 = 20;
+const DESTROY: u16 = 21;
+
+/// The flags `NLM_F_REQUEST` with `NLM_F_DUMP`, and with `NLM_F_ACK`.
+const DUMP: u16 = 0x301;
+const ACKNOWLEDGE: u16 = 0x005;
+
+const TCP: u8 = 6;
+const ESTABLISHED: u32 = 1 << 1;
+
+/// The sizes of `nlmsghdr` and `inet_diag_sockid`.
+const HEADER: usize = 16;
+const ID: usize = 48;
+
+/// An established connection.
+#[derive(Clone, Debug)]
+pub(super) struct Connection {
+    pub(super) local: SocketAddr,
+    pub(super) remote: SocketAddr,
+    user: u32,
+    id: [u8; ID],
+}
+
+/// Lists the connections whose local address is `local`.
+pub(super) fn accepted_at(local: SocketAddr) -> io::Result<Vec<Connection>> {
+    let all = list(local.ip(), [local.port(), 0])?;
+    Ok(all.into_iter().filter(|it| it.local == local).collect())
+}
+
+/// Closes the connections that the workers of a proxy have to `backend`. `pid_file` names their master process.
+pub(super) fn close_those_of_proxy(pid_file: &Path, backend: SocketAddr) -> io::Result<()> {
+    let mut all = list(backend.ip(), [0, backend.port()])?;
+    all.retain(|it| it.remote == backend && it.user != 0);
+    // The workers of a local host have the user of this process, which may not close sockets.
+    if all.is_empty() || !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let users = users_of_children(fs::read_to_string(pid_file)?.trim())?;
+    for connection in all.iter().filter(|it| users.contains(&it.user)) {
+        match call(DESTROY, ACKNOWLEDGE, backend.ip(), &connection.id) {
+            // The connection has ended meanwhile.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            result => drop(result?),
+        }
+    }
+    Ok(())
+}
+
+fn users_of_children(parent: &str) -> io::Result<BTreeSet<u32>> {
+    let user = |entry: fs::DirEntry| {
+        let status = fs::read_to_string(entry.path().join("status")).ok()?;
+        let field = |name: &str| {
+            status.lines().find_map(|it| it.strip_prefix(name)?.split_whitespace().next())
+        };
+        (field("PPid:")? == parent).then(|| field("Uid:")?.parse().ok())?
+    };
+    Ok(fs::read_dir("/proc")?.flatten().filter_map(user).collect())
+}
+
+/// Lists the connections of the family of `like` that have this local and remote port. 0 stands for any port.
+fn list(like: IpAddr, [local, remote]: [u16; 2]) -> io::Result<Vec<Connection>> {
+    let mut id = [0; ID];
+    id[..4].copy_from_slice(&[local.to_be_bytes(), remote.to_be_bytes()].concat());
+    call(LIST, DUMP, like, &id)
+}
+
+/// Sends an `inet_diag_req_v2`, and returns the connections in the answer.
+fn call(kind: u16, flags: u16, like: IpAddr, id: &[u8; ID]) -> io::Result<Vec<Connection>> {
+    let family = if like.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let family = u8::try_from(family.as_raw()).map_err(io::Error::other)?;
+    let body = [&[family, TCP, 0, 0][..], &ESTABLISHED.to_ne_bytes(), id].concat();
+    let length = u32::try_from(HEADER + body.len()).map_err(io::Error::other)?;
+    let request =
+        [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &flags.to_ne_bytes(), &[0; 8], &body]
+            .concat();
+    let socket = socket_with(
+        AddressFamily::NETLINK,
+        SocketType::DGRAM,
+        SocketFlags::CLOEXEC,
+        Some(netlink::SOCK_DIAG),
+    )?;
+    send(&socket, &request, SendFlags::empty())?;
+    receive(&socket, like)
+}
+
+fn receive(socket: &OwnedFd, like: IpAddr) -> io::Result<Vec<Connection>> {
+    let (mut buffer, mut all) = (vec![0; 32 << 10], Vec::new());
+    let malformed = || io::Error::other("the kernel's list of sockets is malformed");
+    loop {
+        let (received, _) = recv(socket, &mut buffer[..], RecvFlags::empty())?;
+        let mut rest = &buffer[..received];
+        while let Some((length, kind)) = field(rest, 0).zip(field(rest, 4)) {
+            let length = u32::from_ne_bytes(length) as usize;
+            let body = rest.get(HEADER..length).ok_or_else(malformed)?;
+            if matches!(u16::from_ne_bytes(kind), DONE | ERROR) {
+                let code = field(body, 0).map_or(0, i32::from_ne_bytes);
+                return if code < 0 { Err(io::Error::from_raw_os_error(-code)) } else { Ok(all) };
+            }
+            all.push(connection(body, like).ok_or_else(malformed)?);
+            rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
+        }
+    }
+}
+
+/// Parses an `inet_diag_msg`.
+fn connection(message: &[u8], like: IpAddr) -> Option<Connection> {
+    let id: [u8; ID] = field(message, 4)?;
+    let end = |port: usize, address: usize| {
+        let address = if like.is_ipv4() {
+            field::<4>(&id, address)?.into()
+        } else {
+            field::<16>(&id, address)?.into()
+        };
+        Some(SocketAddr::new(address, u16::from_be_bytes(field(&id, port)?)))
+    };
+    Some(Connection {
+        local: end(0, 4)?,
+        remote: end(2, 20)?,
+        user: u32::from_ne_bytes(field(message, 64)?),
+        id,
+    })
+}
+
+fn field<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
+    bytes.get(at..)?.first_chunk().copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn lists_clients_of_listener() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let at = listener.local_addr().unwrap();
+        let clients: Vec<_> = (0..100).map(|_| TcpStream::connect(at).unwrap()).collect();
+        let found = accepted_at(at).unwrap();
+        let remotes: BTreeSet<_> = found.iter().map(|it| it.remote).collect();
+        assert_eq!(remotes, clients.iter().map(|it| it.local_addr().unwrap()).collect());
+        let _accepted = listener.accept().unwrap();
+        let own = rustix::process::geteuid().as_raw();
+        assert!(list(at.ip(), [0, at.port()]).unwrap().iter().all(|it| it.user == own));
+    }
+}

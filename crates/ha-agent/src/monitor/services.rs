@@ -1,0 +1,123 @@
+//! The question whether the host of an API server reaches the cluster's Services, as it must for webhooks and aggregated APIs.
+//!
+//! The question is a UDP packet to the API server's address and port: [`PREFIX`], a random number, and `?`. The answer repeats it with
+//! `y` or `n` at the end. No answer changes nothing, so a firewall may drop both.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "opens sockets, and looks for the kubelet's directory"
+)]
+
+use std::cell::Cell;
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::time::{sleep, timeout};
+
+use crate::daemon::{log, log_once};
+
+const PREFIX: &[u8] = b"ha-services-1";
+const LENGTH: usize = PREFIX.len() + 16 + 1;
+
+const ANSWER_LIMIT: Duration = Duration::from_millis(500);
+
+/// The timeout of a connection to the Service, and the pause between two of them.
+const PROBE_TIME: Duration = Duration::from_secs(1);
+
+/// The number of equal results in a row that changes the answer. One of the Service's pods may be on this host, or on a dead one.
+const ENOUGH: u8 = 4;
+
+/// A directory that exists only on a node. Any other host would send the probes to its default gateway.
+const PODS: &str = "/var/lib/kubelet/pods";
+
+/// Asks the host of the API server at `at`. Returns `None` if it does not answer.
+pub(super) async fn ask(at: SocketAddr) -> Option<bool> {
+    let nonce: [u8; 16] = ring::rand::generate(&ring::rand::SystemRandom::new()).ok()?.expose();
+    let question = [PREFIX, &nonce].concat();
+    let any =
+        if at.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind(SocketAddr::new(any, 0)).await.ok()?;
+    socket.connect(at).await.ok()?;
+    socket.send(&[&question[..], b"?"].concat()).await.ok()?;
+    let mut answer = [0; LENGTH];
+    timeout(ANSWER_LIMIT, socket.recv(&mut answer)).await.ok()?.ok()?;
+    match answer.strip_prefix(&question[..])? {
+        b"y" => Some(true),
+        b"n" => Some(false),
+        _ => None,
+    }
+}
+
+/// Answers the question at the address `server`, from connections to the address `service`. Never returns.
+pub(crate) async fn serve(server: SocketAddr, service: SocketAddr) {
+    let reaches = Cell::new(false);
+    let respond = async {
+        let mut logged = None;
+        loop {
+            // The host may not have its address yet.
+            let error = answer(server, &reaches).await.err();
+            log_once(
+                &mut logged,
+                error.map(|it| format!("cannot answer load balancers on UDP {server}: {it}")),
+            );
+            sleep(PROBE_TIME).await;
+        }
+    };
+    tokio::join!(respond, probe(service, &reaches));
+}
+
+async fn answer(server: SocketAddr, reaches: &Cell<bool>) -> io::Result<()> {
+    let socket = UdpSocket::bind(server).await?;
+    loop {
+        let mut packet = [0; LENGTH];
+        let (_, client) = socket.recv_from(&mut packet).await?;
+        if packet.starts_with(PREFIX) && packet.ends_with(b"?") {
+            packet[LENGTH - 1] = if reaches.get() { b'y' } else { b'n' };
+            // The client asks again.
+            let _ = socket.send_to(&packet, client).await;
+        }
+    }
+}
+
+async fn probe(service: SocketAddr, reaches: &Cell<bool>) {
+    let mut against = 0;
+    loop {
+        let is_reached = Path::new(PODS).exists()
+            && matches!(timeout(PROBE_TIME, TcpStream::connect(service)).await, Ok(Ok(_)));
+        against = if is_reached == reaches.get() { 0 } else { against + 1 };
+        if ENOUGH <= against {
+            reaches.set(is_reached);
+            against = 0;
+            let verb = if is_reached { "reaches" } else { "no longer reaches" };
+            log(&format!("this host {verb} the DNS Service at {service}"));
+        }
+        // A success is confirmed at once.
+        if !is_reached || reaches.get() {
+            sleep(PROBE_TIME).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn tells_answer_from_silence() {
+        let at = UdpSocket::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        assert_eq!(ask(at).await, None);
+        let reaches = Cell::new(false);
+        let asked = async {
+            let first = ask(at).await;
+            reaches.set(true);
+            (first, ask(at).await)
+        };
+        tokio::select! {
+            biased;
+            ended = answer(at, &reaches) => panic!("{ended:?}"),
+            answers = asked => assert_eq!(answers, (Some(false), Some(true))),
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! The tasks that check one backend until they are aborted.
+#![expect(clippy::disallowed_methods, reason = "checks by the clock")]
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::check::{Checker, Session};
+use super::{Event, services};
+
+pub(super) type Events = mpsc::UnboundedSender<(SocketAddr, Event)>;
+
+/// The number of checks on one connection. A new connection shows that new clients get through too.
+const CHECKS_PER_CONNECTION: usize = 20;
+
+/// The pause between two questions whether a host reaches Services.
+const SERVICES_PAUSE: Duration = Duration::from_secs(1);
+
+/// The number of unanswered questions after which the last answer no longer counts.
+const MAX_UNANSWERED: u8 = 3;
+
+fn send(events: &Events, at: SocketAddr, event: Event) {
+    // The receiver is dropped only together with this task.
+    let _ = events.send((at, event));
+}
+
+/// Checks a backend again and again.
+pub(super) async fn check(
+    checker: Checker,
+    at: SocketAddr,
+    mut pause: watch::Receiver<Duration>,
+    events: Events,
+) {
+    let patience = Duration::from_millis(checker.checks.timeout);
+    loop {
+        let session = checker.session(at).await;
+        for count in 0..CHECKS_PER_CONNECTION {
+            let event = match &session {
+                Ok(session) => {
+                    check_twice(session, patience, count == 0, || send(&events, at, Event::Late))
+                        .await
+                }
+                Err(failure) => Event::Failed(failure.clone()),
+            };
+            let has_failed = matches!(event, Event::Failed(_));
+            send(&events, at, event);
+            rest(&mut pause).await;
+            if has_failed {
+                break;
+            }
+        }
+    }
+}
+
+/// Checks a backend. If the answer is late, asks again next to it: an API server lets one request per second wait for a stalled etcd.
+async fn check_twice(
+    session: &Session,
+    patience: Duration,
+    is_new_connection: bool,
+    on_late: impl FnOnce(),
+) -> Event {
+    let began = Instant::now();
+    let again = async {
+        sleep(patience).await;
+        on_late();
+        session.check().await
+    };
+    let result = tokio::select! {
+        biased;
+        result = session.check() => result,
+        result = again => result,
+    };
+    result
+        .map_or_else(Event::Failed, |()| Event::Passed { took: began.elapsed(), is_new_connection })
+}
+
+/// Waits for the pause, which may change meanwhile.
+async fn rest(pause: &mut watch::Receiver<Duration>) {
+    let began = Instant::now();
+    loop {
+        let end = began + *pause.borrow_and_update();
+        if !matches!(timeout_at(end, pause.changed()).await, Ok(Ok(()))) {
+            return;
+        }
+    }
+}
+
+/// Asks the host of a backend whether it reaches Services, and reports the first result and each change.
+pub(super) async fn ask_for_services(at: SocketAddr, events: Events) {
+    let (mut reported, mut unanswered) = (None, MAX_UNANSWERED);
+    loop {
+        let answer = services::ask(at).await;
+        unanswered = if answer.is_some() { 0 } else { unanswered.saturating_add(1) };
+        if reported != Some(answer) && (answer.is_some() || MAX_UNANSWERED <= unanswered) {
+            reported = Some(answer);
+            send(&events, at, Event::Services(answer));
+        }
+        sleep(SERVICES_PAUSE).await;
+    }
+}

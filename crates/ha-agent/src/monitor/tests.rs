@@ -1,0 +1,95 @@
+//! Tests of the rule by which a backend loses its clients.
+
+use formats::balancer::Checks;
+
+use super::*;
+
+fn address(name: char) -> SocketAddr {
+    SocketAddr::from(([192, 0, 2, name.to_ascii_lowercase() as u8], 6443))
+}
+
+/// Returns a monitor of the backends a, b and c that has no tasks, and in which all have passed two checks.
+fn healthy() -> (Monitor, Routing) {
+    let mut monitor = Monitor::new(Checker::new(Checks::of_api_servers(String::new())));
+    let (all, mut routing) = (['a', 'b', 'c'].map(address), Routing::default());
+    monitor.backends = all.map(|it| (it, Backend::default())).into();
+    routing.set(&all);
+    monitor.judge(events("abcabc"), &mut routing);
+    (monitor, routing)
+}
+
+/// Parses events. `a` passes and `A` fails. A prefix changes that: `?` is late, `~` passes after a pause, `!` lacks etcd, and `+` and `-`
+/// answer whether the host reaches Services.
+fn events(text: &str) -> Vec<(SocketAddr, Event)> {
+    let passed = |took| Event::Passed { took, is_new_connection: false };
+    let failed = |lacks_etcd| Event::Failed(Failure { text: String::new(), lacks_etcd });
+    let event = |(prefix, name): (char, char)| match prefix {
+        '?' => Event::Late,
+        '~' => passed(INTERRUPTION),
+        '!' => failed(true),
+        '+' | '-' => Event::Services(Some(prefix == '+')),
+        _ if name.is_uppercase() => failed(false),
+        _ => passed(Duration::ZERO),
+    };
+    let pairs = [' '].into_iter().chain(text.chars()).zip(text.chars());
+    pairs.filter(|it| it.1.is_alphabetic()).map(|it| (address(it.1), event(it))).collect()
+}
+
+/// Plays `first`, and then repeats `then`. Returns the backends that are cut first, and the number of repetitions until then.
+fn cut(first: &str, then: &str) -> Option<(String, usize)> {
+    let (mut monitor, mut routing) = healthy();
+    let rounds = [first].into_iter().chain([then; 40]).enumerate();
+    let mut cuts = rounds.map(|(round, it)| (monitor.judge(events(it), &mut routing), round));
+    let (due, round) = cuts.find(|it| !it.0.is_empty())?;
+    Some(("abc".chars().filter(|it| due.contains_key(&address(*it))).collect(), round))
+}
+
+#[test]
+fn cuts_soon_if_another_stayed_ready() {
+    assert_eq!(cut("?a", "bc"), Some(("a".to_owned(), 5)));
+    assert_eq!(cut("", "Abc"), Some(("a".to_owned(), 5)));
+    assert_eq!(cut("?a?b", "c"), Some(("ab".to_owned(), 5)));
+}
+
+#[test]
+fn cuts_after_seconds_if_failure_may_be_common() {
+    assert_eq!(cut("?a?b?c~b", "b"), Some(("ac".to_owned(), 15)));
+    assert_eq!(cut("ABC", "ABc"), Some(("ab".to_owned(), 16)));
+    assert_eq!(cut("", "!abc"), Some(("a".to_owned(), 16)));
+}
+
+#[test]
+fn keeps_clients_without_better_place() {
+    assert_eq!(cut("", "ABC"), None);
+    assert_eq!(cut("?a?b?c~bbbbbbbbb~a~c", "abc"), None);
+    assert_eq!(cut("?a", "bBcC"), None);
+    // A distant backend is late at each check, and one without clients is checked seldom.
+    assert_eq!(cut("", "?abcbcbca"), None);
+    assert_eq!(cut("", "b"), None);
+}
+
+#[test]
+fn withholds_only_for_better_backend() {
+    let withheld = |text: &str| {
+        let (mut monitor, mut routing) = healthy();
+        assert_eq!(monitor.judge(events(text), &mut routing), [].into());
+        monitor.withheld()
+    };
+    assert_eq!(withheld("-a+b"), [address('a')].into());
+    for text in ["-a-b-c", "-a", "-a+bB", "-a+b+a"] {
+        assert_eq!(withheld(text), [].into(), "{text}");
+    }
+}
+
+#[test]
+fn checks_unused_backends_seldom() {
+    let (mut monitor, mut routing) = healthy();
+    let pauses = |monitor: &Monitor| {
+        monitor.pace(|it| it == address('a'));
+        monitor.backends.values().map(|it| it.pause.borrow().as_millis()).collect::<Vec<_>>()
+    };
+    monitor.judge(events("B"), &mut routing);
+    assert_eq!(pauses(&monitor), [500, 5000, 5000]);
+    monitor.judge(events("?a"), &mut routing);
+    assert_eq!(pauses(&monitor), [250; 3]);
+}

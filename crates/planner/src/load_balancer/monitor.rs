@@ -1,0 +1,86 @@
+//! The service and the settings of the monitor: the agent that checks the backends next to each proxy (ADR 0031).
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use formats::balancer::{Checks, Page, Peers};
+use formats::service::{Hardening, Service};
+
+use super::desired::{Desired, Protocol};
+use super::engine::Engine;
+use super::text::Time;
+use super::units::{Files, RESTART_DELAY, proxy_unit};
+use crate::name::{ClusterName, Name};
+
+/// The TCP port of the monitors is this number plus the router ID, which differs between load balancers that share hosts.
+const FIRST_PORT: u16 = 18_400;
+
+/// Returns the name of the monitor's unit, such as `backend-monitor-api`. Each engine has its own, so that a change of the engine can be
+/// rolled back.
+pub(super) fn monitor_unit(engine: Engine, name: &ClusterName) -> String {
+    match engine {
+        Engine::Haproxy => format!("backend-monitor-{name}"),
+        Engine::Nginx => format!("backend-checks-{name}"),
+    }
+}
+
+pub(super) fn checks(desired: &Desired, files: &Files) -> Checks {
+    let check = &desired.check;
+    let page = match &check.protocol {
+        Protocol::Https { ca, server_name, path } => Some(Page {
+            ca: files.ca(ca),
+            server_name: server_name.to_string(),
+            path: path.to_string(),
+        }),
+        Protocol::Tcp => None,
+    };
+    let [interval, fast_interval, timeout, connect] =
+        [check.interval, check.fast_interval, check.timeout, desired.timeouts.connect]
+            .map(Time::milliseconds);
+    let (fall, rise) = (check.fall.get(), check.rise.get());
+    Checks { page, interval, fast_interval, timeout, fall, rise, connect }
+}
+
+/// Returns the settings with which a node's monitor talks to the others, with an empty key. Returns `None` without a virtual IP.
+pub fn peers(desired: &Desired, node: &Name) -> Option<Peers> {
+    let virtual_ip = desired.virtual_ip.as_ref()?;
+    let port = FIRST_PORT + u16::from(virtual_ip.router_id.get());
+    let all =
+        desired.nodes.iter().map(|(key, it)| (key.to_string(), SocketAddr::new(it.address, port)));
+    let mut others: BTreeMap<_, _> = all.collect();
+    Some(Peers {
+        key: String::new(),
+        own: others.remove(node.as_str())?,
+        others,
+        fronts: virtual_ip
+            .networks()
+            .map(|it| SocketAddr::new(it.address(), desired.port))
+            .collect(),
+        keepalived: format!("/run/keepalived-{}/pid", desired.name),
+    })
+}
+
+/// Returns the service of the monitor. It keeps running if the proxy stops, and the proxy keeps running without it.
+pub(super) fn service(desired: &Desired, files: &Files) -> Service {
+    let (engine, name) = (desired.engine, files.name());
+    let mut it = Service::new(
+        &monitor_unit(engine, name),
+        &format!("health checks of {name}"),
+        &files.probe(),
+    );
+    it.arguments = ["check-backends", "--config", &files.proxy(engine), "--run", files.run()]
+        .map(str::to_owned)
+        .to_vec();
+    (it.restart_delay, it.stop_timeout) = (RESTART_DELAY, Duration::from_secs(2));
+    it.after = vec![format!("{}.service", proxy_unit(engine, name))];
+    if !files.is_local() {
+        it.is_killed_last = true;
+        // No `ProtectSystem`: each start of the proxy recreates the directory that the monitor writes to, and the monitor would lose write
+        // access.
+        it.hardening = [Hardening::Privileges, Hardening::Home, Hardening::Memory].into();
+        // Needed to close the proxy's sockets, and to send packets to the clients of a former holder of the virtual IP.
+        it.capabilities = Some(["CAP_NET_ADMIN", "CAP_NET_RAW"].map(str::to_owned).to_vec());
+    }
+    files.connecting(it)
+}

@@ -1,0 +1,45 @@
+//! The settings and the report of a node's monitor, and the key that authenticates the messages between the monitors.
+
+use std::collections::BTreeMap;
+
+use formats::balancer::{Peers, Report};
+use host::{File, Host, HostError};
+use planner::load_balancer::{FileState, Files};
+
+use super::HostObservation;
+use crate::actions::is_former;
+
+/// Reads a node's settings. Returns `None` if they are missing or damaged.
+pub(super) async fn read(host: &Host, files: &Files) -> Result<Option<Peers>, HostError> {
+    Ok(serde_json::from_slice(&host.read(&files.peers(), 0).await?.content).ok())
+}
+
+/// Reads the report of a node's monitor. Returns `None` if it has written none.
+pub(super) async fn report(host: &Host, files: &Files) -> Result<Option<Report>, HostError> {
+    Ok(serde_json::from_slice(&host.read(&files.report(), 0).await?.content).ok())
+}
+
+pub(super) fn file(peers: &Peers, files: &Files) -> File {
+    // Serialising these fields cannot fail.
+    let content = serde_json::to_vec_pretty(peers).unwrap_or_default();
+    File { path: files.peers(), content, mode: 0o600, ..File::default() }
+}
+
+/// Gives the desired settings of all nodes the first key that one of them has, or else `new`, and marks the nodes whose settings differ.
+pub(super) fn share_key(observations: &mut BTreeMap<String, HostObservation>, new: &str) {
+    let current = observations.iter().filter(|(key, it)| !is_former(key) && it.facts.is_ours());
+    let mut keys = current.filter_map(|(_, it)| Some(it.peers.as_ref()?.key.as_str()));
+    let key = keys.find(|it| !it.is_empty()).unwrap_or(new).to_owned();
+    for observation in observations.values_mut() {
+        let Some(wanted) = &mut observation.wanted.peers else { continue };
+        wanted.key.clone_from(&key);
+        if observation.peers.as_ref() != Some(wanted)
+            && observation.facts.on_disk == FileState::Desired
+        {
+            observation.facts.on_disk = FileState::Other;
+            observation
+                .edited
+                .push("the settings of the monitor are missing or outdated".to_owned());
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! An admission webhook in a pod on the node w2, which denies each new `ResourceQuota`. Its `failurePolicy` is `Fail`.
+
+use std::fs;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use harness::lab::cluster::Cluster;
+
+use super::{IMAGE, try_kubectl};
+
+/// A kubectl command that makes the API server call the webhook.
+pub(crate) const WRITE: &str = "create quota asked --dry-run=server";
+
+/// The webhook's answer.
+pub(crate) const ANSWER: &str = "denied by a pod";
+
+pub(crate) fn install(cluster: &Cluster) {
+    let pair = rcgen::generate_simple_self_signed(["webhook.default.svc".to_owned()]).unwrap();
+    let [certificate, key] =
+        [pair.cert.pem(), pair.signing_key.serialize_pem()].map(|it| BASE64_STANDARD.encode(it));
+    let file = cluster.at.path("webhook.yaml");
+    let objects = include_str!("webhook.yaml")
+        .replace("$IMAGE", IMAGE)
+        .replace("$CERTIFICATE", &certificate)
+        .replace("$KEY", &key);
+    fs::write(&file, objects).unwrap();
+    try_kubectl(cluster, &format!("apply -f {}", file.display())).unwrap();
+}
