@@ -58,7 +58,7 @@ pub(crate) fn table(peer: &str, rows: &[Row]) -> Result<String> {
 }
 
 /// Formats the median and, if there are several figures, their range.
-fn figures(all: &[f64], unit: &str) -> String {
+pub(crate) fn figures(all: &[f64], unit: &str) -> String {
     let are_counts = all.iter().all(|it| it.fract() == 0.0);
     let figure = |it: f64| format!("{it:.*}", if are_counts || 100.0 <= it { 0 } else { 2 });
     let unit = if unit.is_empty() { String::new() } else { format!(" {unit}") };

@@ -1,9 +1,9 @@
-//! Benchmark of the operations on a stacked control plane, against an earlier release. Writes its tables into docs/benchmarks.md, and
+//! Benchmark of the operations on a stacked control plane. Writes its tables into docs/benchmarks.md, and
 //! the log of each apply into `target/bench/operations`.
 //!
 //! `cargo bench --bench operations` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the directory
-//! with the agents that `scripts/agents` builds. `OPERATIONS_SIDE=current` or `OPERATIONS_SIDE=released` measures one side only, and
-//! leaves the page as it is.
+//! with the agents that `scripts/agents` builds. `OPERATIONS_RELEASE=COMMIT` measures a released commit instead, and leaves the
+//! page as it is.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,
@@ -32,12 +32,10 @@ use harness::lab::redundancy::Redundancy;
 use harness::lab::stacked::{BACKUP, RESTORE, Stacked};
 use harness::load::{Lap, Load};
 
-use self::comparison::{Row, load, table};
+use self::comparison::{figures, load};
 use self::floor::{logs, machine};
 use self::report::{Result, median, outcome, report, report_part};
 
-/// The commit that the current build is compared with.
-const RELEASE: &str = "4156378d";
 /// Number of plans that are measured.
 const PLANS: usize = 7;
 
@@ -63,7 +61,7 @@ struct Effect {
     fewest: usize,
 }
 
-/// One of the two builds, on its own hosts.
+/// A build on its hosts.
 struct Side {
     name: &'static str,
     on: Stacked,
@@ -72,32 +70,30 @@ struct Side {
 }
 
 fn main() -> ExitCode {
-    outcome(match env::var("OPERATIONS_SIDE").as_deref() {
-        Ok("current") => measure("current", None).map(drop),
-        Ok("released") => measure("released", Some(RELEASE)).map(drop),
-        Ok(other) => Err(format!("OPERATIONS_SIDE={other}: use `current` or `released`").into()),
-        Err(_) => compare(),
+    outcome(match env::var("OPERATIONS_RELEASE") {
+        Ok(commit) => measure("released", Some(&commit)).map(drop),
+        Err(_) => publish(),
     })
 }
 
-fn compare() -> Result<()> {
+fn publish() -> Result<()> {
     let load = load()?;
-    let ours = measure("current", None)?;
-    let released = measure("released", Some(RELEASE))?;
-    let row = |(ours, peer): (&Measured, &Measured)| Row {
-        what: ours.what,
-        unit: "s",
-        ours: ours.seconds.clone(),
-        peer: peer.seconds.clone(),
-    };
-    let rows: Vec<_> = ours.iter().zip(&released).map(row).collect();
-    let durations = format!(
+    let measured = measure("current", None)?;
+    let mut durations = format!(
         "{}, etcd {ETCD}, Kubernetes {VERSION}, load average {load} before it began; one apply of each operation, and the median of \
-         {PLANS} plans with their range.\n\n{}",
-        machine()?,
-        table(RELEASE, &rows)?
+         {PLANS} plans with their range.\n\n| | time |\n| --- | ---: |\n",
+        machine()?
     );
-    let clients = clients_table(&ours, &released)?;
+    let mut clients =
+        "| | failed requests | longest wait | fewest API servers |\n| --- | ---: | ---: | ---: |\n"
+            .to_owned();
+    for it in measured {
+        writeln!(durations, "| {} | {} |", it.what, figures(&it.seconds, "s"))?;
+        if let Some(Effect { lap, fewest }) = it.clients {
+            let (all, wait) = (lap.failed + lap.answered, lap.outage.as_millis());
+            writeln!(clients, "| {} | {} of {all} | {wait} ms | {fewest} |", it.what, lap.failed)?;
+        }
+    }
     eprintln!("{durations}\n{clients}");
     report("operations", &durations)?;
     report_part("operations", "clients", &clients)
@@ -184,24 +180,4 @@ impl Side {
         let seconds = (0..PLANS).map(plan).collect();
         self.record("plan without a change", seconds, None);
     }
-}
-
-fn clients_table(ours: &[Measured], released: &[Measured]) -> Result<String> {
-    let mut text = "| | build | failed requests | longest wait | fewest API servers |\n\
-                    | --- | --- | ---: | ---: | ---: |\n"
-        .to_owned();
-    for (ours, released) in ours.iter().zip(released) {
-        for (build, measured) in [("ours", ours), (RELEASE, released)] {
-            let Some(Effect { lap, fewest }) = &measured.clients else { continue };
-            writeln!(
-                text,
-                "| {} | {build} | {} of {} | {} ms | {fewest} |",
-                measured.what,
-                lap.failed,
-                lap.failed + lap.answered,
-                lap.outage.as_millis()
-            )?;
-        }
-    }
-    Ok(text)
 }
