@@ -15,17 +15,18 @@ use planner::name::List;
 use planner::node_pool::Cordon;
 use planner::node_pool::node::{Drainer, Node};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::control_plane::Session;
 use super::host_state::Journal;
 use super::node_pool::{DrainPolicy, drain, nodes, update_node};
 use super::{control_plane, etcd, load_balancer, split_answers};
+use crate::engine::poll;
 use crate::engine::record::Claim;
 use crate::engine::{Fleet, MAINTENANCE_UNIT as UNIT, Run, World};
 
 /// The resource kind in the names of the maintenance lock and journal.
-pub const KIND: &str = "maintenance";
+pub const KIND: &str = super::ownership::MAINTENANCE;
 /// The end of the command's unit, which keeps package tools from asking a question or interrupting the command.
 ///
 /// `DPKG_FORCE` replaces dpkg's defaults, so it repeats them. needrestart restarts a unit that runs a replaced library, including this
@@ -258,11 +259,9 @@ async fn reboot(host: &Locked, seen: &HostObservation, by: Instant) -> Result<()
         asked => asked,
     };
     // Wait for the connection to close, because until then the host looks as if it had not rebooted.
-    let limit = by.min(Instant::now() + RETURN_LIMIT);
-    while host.is_open() && Instant::now() < limit {
-        sleep(Duration::from_millis(200)).await;
-    }
-    if host.is_open() { asked } else { Ok(()) }
+    let limit = RETURN_LIMIT.min(by.saturating_duration_since(Instant::now()));
+    let is_open = poll(limit, Duration::from_millis(200), async || host.is_open(), |it| !it).await;
+    if is_open { asked } else { Ok(()) }
 }
 
 /// Returns the error of the unit, with the end of its log. The caller has started the host's services again.

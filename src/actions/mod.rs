@@ -8,6 +8,7 @@ pub mod ca_rotation;
 pub mod control_plane;
 pub mod dns;
 pub mod etcd;
+mod etcd_client;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a snapshot has the time at which it was taken")]
 pub(crate) mod fake_stack;
@@ -17,6 +18,7 @@ mod hosts;
 mod identity;
 mod installed_versions;
 pub mod kubeadm;
+pub mod layer;
 pub mod load_balancer;
 pub mod local_file;
 #[cfg(test)]

@@ -108,6 +108,9 @@ pub fn record_name(claim: &Claim) -> String {
     called(&claim.kind, &claim.name)
 }
 
+/// The kind of a maintenance in the records on hosts, and the name of its lock. Other work on a host must respect that lock.
+pub(super) const MAINTENANCE: &str = "maintenance";
+
 pub(super) fn called(kind: &str, name: &str) -> String {
     format!("{kind}-{name}")
 }

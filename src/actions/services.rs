@@ -8,6 +8,9 @@ use host::messages::service_request::Action;
 use host::messages::{self, FactsReply, file};
 use host::{File, HostError, Locked};
 
+/// The unit of containerd. The unit of the kubelet starts it at boot.
+pub(super) const RUNTIME: &str = "containerd.service";
+
 /// The action that makes a service use its current files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {

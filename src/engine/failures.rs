@@ -56,7 +56,9 @@ pub fn unusable(error: &HostError) -> Unusable {
                 None => chain(&**source).into(),
             }
         }
-        HostError::Failed { call, reason, .. } => format!("cannot {call}: {reason}").into(),
+        HostError::Failed { call, reason, .. } | HostError::Damaged { call, reason, .. } => {
+            format!("cannot {call}: {reason}").into()
+        }
         HostError::Interrupted { call, source, .. } => {
             format!("could not confirm the request to {call}: {}", chain(&**source)).into()
         }

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use host::{Host, HostError, Hosts, Lease, Locked, Target, Transport, WaitPolicy};
 use planner::health::Unusable;
@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::converge::log_if_slow;
+use super::gather::gather;
 use super::last_logged::LastLogged;
 use super::{Failures, Stopped, unusable};
 
@@ -127,7 +128,7 @@ impl Fleet {
         log_if_slow("connected to the hosts and locked them", began);
         for error in errors.into_iter().flatten() {
             match error {
-                HostError::Failed { .. } => taken = Some(error),
+                HostError::Failed { .. } | HostError::Damaged { .. } => taken = Some(error),
                 HostError::Interrupted { .. } => {
                     warn!(host = %error.host(), error = %chain(&error), "could not lock the host");
                 }
@@ -142,38 +143,45 @@ impl Fleet {
 
     /// Calls `ask` on all hosts concurrently, under this run's lock. Interrupted calls are retried, so `ask` must only observe. A host
     /// that was reachable before may be rebooting, so it is waited for, up to the boot timeout of its connection.
-    pub async fn each<T, F, A>(&mut self, ask: F) -> Answers<T>
+    pub async fn each<T: Send, F, A>(&mut self, ask: F) -> Answers<T>
     where
-        F: Fn(String, Locked) -> A,
-        A: Future<Output = Result<T, HostError>>,
+        F: Fn(String, Locked) -> A + Sync,
+        A: Future<Output = Result<T, HostError>> + Send,
     {
         let ask = &ask;
-        let asked = self.members.iter_mut().map(async |(key, member)| {
-            let mut answer = member.ask(key, ask).await;
-            for _ in 0..RETRIES {
-                if !member.is_expected || !answer.as_ref().is_err_and(HostError::is_transient) {
-                    break;
+        let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
+        for (key, member) in &mut self.members {
+            asked.push(Box::pin(async move {
+                let mut answer = member.ask(key, ask).await;
+                for _ in 0..RETRIES {
+                    if !member.is_expected || !answer.as_ref().is_err_and(HostError::is_transient) {
+                        break;
+                    }
+                    sleep(RETRY_DELAY).await;
+                    answer = member.ask(key, ask).await;
                 }
-                sleep(RETRY_DELAY).await;
-                answer = member.ask(key, ask).await;
-            }
-            member.note_observation(answer.as_ref().err());
-            (key.clone(), answer)
-        });
-        join_all(asked).await.into_iter().collect()
+                member.note_observation(answer.as_ref().err());
+                (key.clone(), answer)
+            }));
+        }
+        gather(asked).await
     }
 
     /// Calls `ask` concurrently on the hosts in `keys`, under this run's lock. Calls are not retried, so `ask` may make changes. Unknown
     /// keys are ignored.
-    pub async fn some<T, F, A>(&mut self, keys: &BTreeSet<String>, ask: F) -> Answers<T>
+    pub async fn some<T: Send, F, A>(&mut self, keys: &BTreeSet<String>, ask: F) -> Answers<T>
     where
-        F: Fn(String, Locked) -> A,
-        A: Future<Output = Result<T, HostError>>,
+        F: Fn(String, Locked) -> A + Sync,
+        A: Future<Output = Result<T, HostError>> + Send,
     {
         let ask = &ask;
-        let chosen = self.members.iter_mut().filter(|(key, _)| keys.contains(*key));
-        let asked = chosen.map(async |(key, member)| (key.clone(), member.ask(key, ask).await));
-        join_all(asked).await.into_iter().collect()
+        let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
+        for (key, member) in &mut self.members {
+            if keys.contains(key) {
+                asked.push(Box::pin(async move { (key.clone(), member.ask(key, ask).await) }));
+            }
+        }
+        gather(asked).await
     }
 
     /// Calls `ask` once on the host `key`, under this run's lock; `ask` may make changes. Returns `None` if the key is unknown.
@@ -192,24 +200,30 @@ impl Fleet {
     }
 
     /// Calls `ask` on all hosts concurrently without locking them, for read-only observations.
-    pub async fn observe<T, F, A>(&self, ask: F) -> Answers<T>
+    pub async fn observe<T: Send, F, A>(&self, ask: F) -> Answers<T>
     where
-        F: Fn(String, Host) -> A,
-        A: Future<Output = Result<T, HostError>>,
+        F: Fn(String, Host) -> A + Sync,
+        A: Future<Output = Result<T, HostError>> + Send,
     {
         self.observe_some(&self.members.keys().cloned().collect(), ask).await
     }
 
     /// Calls `ask` concurrently on the hosts in `keys` without locking them, for read-only observations.
-    pub async fn observe_some<T, F, A>(&self, keys: &BTreeSet<String>, ask: F) -> Answers<T>
+    pub async fn observe_some<T: Send, F, A>(&self, keys: &BTreeSet<String>, ask: F) -> Answers<T>
     where
-        F: Fn(String, Host) -> A,
-        A: Future<Output = Result<T, HostError>>,
+        F: Fn(String, Host) -> A + Sync,
+        A: Future<Output = Result<T, HostError>> + Send,
     {
-        let chosen = self.members.iter().filter(|(key, _)| keys.contains(*key));
-        let asked = chosen
-            .map(async |(key, member)| (key.clone(), self.ask_unlocked(key, member, &ask).await));
-        join_all(asked).await.into_iter().collect()
+        let ask = &ask;
+        let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
+        for (key, member) in &self.members {
+            if keys.contains(key) {
+                asked.push(Box::pin(async move {
+                    (key.clone(), self.ask_unlocked(key, member, ask).await)
+                }));
+            }
+        }
+        gather(asked).await
     }
 
     /// Calls `ask` on all hosts concurrently without locking them, and returns the first successful result.
@@ -370,7 +384,7 @@ pub fn most_severe<T>(answers: Answers<T>) -> Result<BTreeMap<String, T>, HostEr
 fn severity(error: &HostError) -> u8 {
     match error {
         HostError::Unreachable { .. } => 0,
-        HostError::Failed { .. } => 1,
+        HostError::Failed { .. } | HostError::Damaged { .. } => 1,
         HostError::Interrupted { .. } => 2,
     }
 }

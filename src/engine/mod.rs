@@ -10,7 +10,9 @@ mod cluster_lock;
 mod converge;
 mod failures;
 mod fleet;
+mod gather;
 mod last_logged;
+mod poll;
 pub mod preflight;
 pub mod record;
 mod step_plan;
@@ -30,6 +32,7 @@ pub use self::cluster_lock::{Attempt, CLUSTER_LOCK, ClusterLock, MAINTENANCE_UNI
 pub use self::converge::{Converged, Performed, Run, converge};
 pub use self::failures::{Failures, all_unusable, causes, unusable};
 pub use self::fleet::{Answers, Fleet, chain, most_severe};
+pub use self::poll::{poll, poll_until};
 pub use self::step_plan::{End, StepPlan, plan_lines, steps_of};
 pub use self::stopped::Stopped;
 pub use self::world::World;

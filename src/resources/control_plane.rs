@@ -44,8 +44,8 @@ use tfplugin::path::Path;
 use self::model::ControlPlaneModel;
 use self::postponement::Remaining;
 use crate::actions::control_plane::{HostObservation, ca_statuses, key_rotation};
-use crate::engine::ApprovedChanges;
-use crate::shared::host_key_pins::{HostKeyPins, Locations};
+use crate::shared::host_key_pins::Locations;
+use crate::shared::host_resource::CommonPrivate;
 use crate::shared::unfinished_hosts::UnfinishedHosts;
 
 /// The `ha_control_plane` resource.
@@ -54,11 +54,8 @@ pub(crate) struct ControlPlane;
 /// The private state, which Terraform stores next to the attributes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PrivateState {
-    #[serde(rename = "announced")]
-    approved: ApprovedChanges,
-    /// The SSH host keys that were trusted on first use, by host location.
-    #[serde(rename = "pins")]
-    host_key_pins: HostKeyPins,
+    #[serde(flatten)]
+    common: CommonPrivate,
     /// The last observed settings of each node's API server.
     last: BTreeMap<String, Last>,
     /// The nodes that lacked the control plane's keys when they were last observed.
@@ -149,7 +146,7 @@ fn remember(
         private.cas = cas;
     }
     for (key, observation) in observations {
-        private.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
+        private.common.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
         if let Some(Settings { version, is_current }) = observation.running() {
             let members = observation.etcd_servers();
             let etcd_servers =

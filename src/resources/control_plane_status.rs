@@ -9,7 +9,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use crate::actions::control_plane::{NodeReport, Report, status};
-use crate::actions::health::Layer;
+use crate::actions::layer::Layer;
 use crate::provider::{Client, Ha, Unresolved};
 use crate::shared::control_plane_access::{ControlPlaneAccessModel, open};
 use crate::shared::health::{attributes, deadline};
@@ -49,7 +49,7 @@ model! {
     pub(crate) struct ControlPlaneNodeStatusModel {
         /// True if the node's host answers.
         reachable: Value<bool> = computed(),
-        /// True if the node's API server reports that it is ready.
+        /// True if the node's API server reports that it is ready. Null if the host does not answer.
         ready: Value<bool> = computed(),
         /// Version of the node's API server.
         version: Value<String> = computed(),
@@ -125,8 +125,24 @@ fn node(it: NodeReport) -> ControlPlaneNodeStatusModel {
     let NodeReport { is_reachable, is_ready, version, expires, .. } = it;
     ControlPlaneNodeStatusModel {
         reachable: Value::Known(is_reachable),
-        ready: Value::Known(is_ready.unwrap_or_default()),
+        ready: is_reachable.then(|| is_ready == Some(true)).into(),
         version: version.into(),
         certificate_expires: expires.map(timestamp).into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leaves_readiness_of_unreachable_node_null() {
+        let ready = |is_reachable, is_ready| {
+            node(NodeReport { is_reachable, is_ready, ..NodeReport::default() }).ready
+        };
+        assert_eq!(
+            [ready(false, None), ready(true, None), ready(true, Some(true))],
+            [Value::Null, false.into(), true.into()]
+        );
     }
 }

@@ -18,19 +18,16 @@ use tfplugin::path::Path;
 
 use self::model::EtcdBackupModel;
 use crate::actions::backup::{Destination, RunConfig, Stored, stored, stored_in};
-use crate::engine::{ApprovedChanges, Fleet};
-use crate::shared::host_key_pins::HostKeyPins;
+use crate::engine::Fleet;
+use crate::shared::host_resource::CommonPrivate;
 
 pub(crate) struct EtcdBackup;
 
 /// Private data that Terraform stores with the state.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PrivateState {
-    #[serde(rename = "announced")]
-    approved: ApprovedChanges,
-    /// SSH host keys that were trusted on first use, for hosts without a configured key.
-    #[serde(rename = "pins")]
-    host_key_pins: HostKeyPins,
+    #[serde(flatten)]
+    common: CommonPrivate,
 }
 
 /// Lists the snapshots of a backup. Snapshots that still wait for upload to a store do not count.

@@ -33,8 +33,8 @@ use self::consistency::Consistency;
 use self::membership::Listed;
 use self::model::{EtcdClusterModel, keys, members};
 use crate::actions::etcd::{Access, HostLayout, HostObservation, RunConfig, ca_statuses};
-use crate::engine::ApprovedChanges;
-use crate::shared::host_key_pins::{HostKeyPins, Locations};
+use crate::shared::host_key_pins::Locations;
+use crate::shared::host_resource::CommonPrivate;
 use crate::shared::unfinished_hosts::UnfinishedHosts;
 
 /// The `ha_etcd_cluster` resource.
@@ -44,11 +44,8 @@ pub(crate) struct EtcdCluster;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts in a stored format")]
 pub(crate) struct PrivateState {
-    #[serde(rename = "announced")]
-    approved: ApprovedChanges,
-    /// The host keys that were trusted on first use, by host location.
-    #[serde(rename = "pins")]
-    host_key_pins: HostKeyPins,
+    #[serde(flatten)]
+    common: CommonPrivate,
     /// The settings that each member was running when it was last observed.
     last: BTreeMap<String, Last>,
     /// The members whose data was missing, corrupt or damaged when they were last observed.
@@ -146,7 +143,7 @@ pub(crate) fn remember(
         private.cas = cas;
     }
     for (key, observation) in observations {
-        private.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
+        private.common.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
         if let Some(Settings { version, address, is_current }) = observation.running() {
             let last = Last { version: version.to_string(), address, is_current };
             private.last.insert(key.clone(), last);

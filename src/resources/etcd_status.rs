@@ -9,7 +9,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use crate::actions::etcd::{MemberReport, Report, status};
-use crate::actions::health::Layer;
+use crate::actions::layer::Layer;
 use crate::provider::{Client, Ha, Unresolved};
 use crate::shared::etcd_access::{EtcdAccessModel, open};
 use crate::shared::health::{attributes, deadline};

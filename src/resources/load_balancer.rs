@@ -16,8 +16,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::model::BalancerAccessModel;
-use crate::engine::ApprovedChanges;
-use crate::shared::host_key_pins::HostKeyPins;
+use crate::shared::host_resource::CommonPrivate;
 use crate::shared::unfinished_hosts::UnfinishedHosts;
 
 /// The `ha_load_balancer` resource.
@@ -26,11 +25,8 @@ pub(crate) struct LoadBalancer;
 /// The provider's private data, which Terraform stores next to the state.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PrivateState {
-    #[serde(rename = "announced")]
-    approved: ApprovedChanges,
-    /// The SSH host keys that were trusted on first use, for hosts without a configured key.
-    #[serde(rename = "pins")]
-    host_key_pins: HostKeyPins,
+    #[serde(flatten)]
+    common: CommonPrivate,
     /// A flag for each node, by key, that is true if the node ran the then current spec when it was last observed.
     last: BTreeMap<String, bool>,
     /// Hosts on which an interrupted apply started to set up a node.

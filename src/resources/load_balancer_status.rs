@@ -11,7 +11,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::load_balancer::BalancerAccessModel;
-use crate::actions::health::Layer;
+use crate::actions::layer::Layer;
 use crate::actions::load_balancer::{KIND, Report, status};
 use crate::engine::Fleet;
 use crate::provider::{Client, Ha, Unresolved};

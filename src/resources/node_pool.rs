@@ -29,7 +29,7 @@ use self::model::{NodePoolModel, nodes};
 #[cfg(test)]
 pub(crate) use self::other_pools::tests::sample as other_pool_error;
 use crate::actions::OwnedResource;
-use crate::actions::health::Layer;
+use crate::actions::layer::Layer;
 use crate::actions::node_pool::{HostObservation, KIND, Pool, RunConfig, read};
 use crate::engine::preflight::Needs;
 use crate::engine::{ApprovedChanges, Fleet, Stopped, chain, converge, plan_lines};
@@ -37,7 +37,7 @@ use crate::provider::{Client, Unresolved};
 use crate::shared::explain::refused;
 use crate::shared::fleet::{HostSet, RunInputs};
 use crate::shared::health::Refreshed;
-use crate::shared::host_key_pins::HostKeyPins;
+use crate::shared::host_resource::CommonPrivate;
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
     join, uncleaned_host_warnings, with_recorded,
@@ -57,7 +57,8 @@ pub(crate) struct NodePool;
 /// Private data that Terraform stores with the state.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PrivateState {
-    pins: HostKeyPins,
+    #[serde(flatten)]
+    common: CommonPrivate,
     /// The repair that each node needs according to the last refresh. Used to predict the steps of a plan.
     needs: BTreeMap<String, Need>,
     /// The names that unfinished updates were to give the pool. Some of its Kubernetes objects may already have one of them.
@@ -102,6 +103,10 @@ impl HostResource for NodePool {
 
     fn drift(model: &mut NodePoolModel) -> &mut Value<Vec<String>> {
         &mut model.drift
+    }
+
+    fn common(private: &mut PrivateState) -> &mut CommonPrivate {
+        &mut private.common
     }
 
     /// Also copies `control_plane.hosts`, because the control plane's hosts affect no node, unless it has a proxy for the API.
@@ -177,24 +182,26 @@ impl HostResource for NodePool {
     async fn observe(
         fleet: &Fleet,
         inputs: InputsOf<Self>,
-        state: &mut NodePoolModel,
+        _: &mut NodePoolModel,
         private: &mut PrivateState,
     ) -> Refreshed {
         let report = match read(fleet, &inputs.layouts, &inputs.run_config).await {
             Ok(report) => report,
             Err(error) => {
                 // Report no drift, because an apply could not repair any node without the API.
-                state.drift = Value::Known(Vec::new());
                 let reason = Unusable::from(chain(&error));
                 let unchecked =
                     inputs.layouts.into_keys().map(|key| (key, reason.clone())).collect();
                 return Refreshed { unchecked, ..Refreshed::default() };
             }
         };
-        state.drift = Value::Known(report.drift);
         private.needs.clear();
         for (key, it) in report.observations {
-            private.pins.trust_on_first_use(&inputs.locations, &key, it.host_key.as_deref());
+            private.common.host_key_pins.trust_on_first_use(
+                &inputs.locations,
+                &key,
+                it.host_key.as_deref(),
+            );
             if it.facts.files == Files::Outdated {
                 private.needs.insert(key, Need::Drain);
             } else if it.facts.health == Health::Down {
@@ -204,6 +211,7 @@ impl HostResource for NodePool {
             }
         }
         Refreshed {
+            drift: report.drift,
             unchecked: report.unreachable,
             symptoms: report.troubles,
             ..Refreshed::default()
@@ -219,7 +227,7 @@ impl HostResource for NodePool {
     ) -> Result<InputsOf<Self>, Unresolved> {
         let HostSet { layouts, targets, locations } = HostSet::out(
             client,
-            &private.pins,
+            &private.common.host_key_pins,
             &Path::root("nodes"),
             [wanted]
                 .into_iter()
@@ -262,12 +270,12 @@ impl HostResource for NodePool {
     }
 
     /// Approves removal on all hosts, because the planner only removes hosts that the plan has taken out of `nodes`.
-    fn approved(
-        _: &PrivateState,
+    fn approve_always(
+        approved: &mut ApprovedChanges,
         prior: Option<&NodePoolModel>,
         _: &NodePoolModel,
-    ) -> ApprovedChanges {
-        approve_for_all_hosts::<Self>(&[Kind::Remove], prior)
+    ) {
+        *approved = approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
     }
 
     async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<ResultOf<Self>, Stopped> {
@@ -312,9 +320,10 @@ impl HostResource for NodePool {
         mut private: PrivateState,
         states: &[&NodePoolModel],
     ) -> PrivateState {
-        private.pins.take(&result.locations, &result.shown);
+        private.common.host_key_pins.take(&result.locations, &result.shown);
         private
-            .pins
+            .common
+            .host_key_pins
             .retain(states.iter().flat_map(|it| nodes(it)).filter_map(|it| it.1.host.known()));
         private.needs.clear();
         match states {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use planner::health::{Fault, Health, Problem, Unusable};
+use planner::health::{About, Fault, Finding, Findings, Health, Problem, Unusable};
 use planner::name::List;
 use tfplugin::api::Context;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
@@ -20,9 +20,11 @@ pub(crate) const REQUIRE_HEALTHY: &str = "HA_REQUIRE_HEALTHY";
 /// Timeout for a health check outside a refresh. The slowest check watches a unit for 8 s and then probes it for 10 s.
 const LIMIT: Duration = Duration::from_secs(25);
 
-/// The findings of a resource's own refresh, apart from the drift that it has put into the state.
+/// The result of a resource's own refresh.
 #[derive(Default)]
 pub(crate) struct Refreshed {
+    /// The differences that an apply would repair.
+    pub(crate) drift: Vec<Finding>,
     /// Warnings, whose titles [`report`] prefixes with the name of the resource.
     pub(crate) warnings: Diagnostics,
     /// The hosts that could not be checked, each with the reason.
@@ -44,39 +46,39 @@ pub(crate) fn soon() -> Instant {
     Instant::now() + LIMIT
 }
 
-/// Adds the problems that an apply can repair to `drift`, and returns warnings for the rest. `object` names the resource in the
-/// titles, as in `etcd cluster "prod"`.
+/// Returns the findings that an apply can repair, and warnings for the rest. `object` names the resource in the titles, as in
+/// `etcd cluster "prod"`.
 pub(crate) fn report(
     object: &str,
     refreshed: Refreshed,
     mut health: Health,
-    drift: &mut Vec<String>,
-) -> Diagnostics {
-    let Refreshed { warnings, mut unchecked, explained, mut symptoms } = refreshed;
+) -> (Findings, Diagnostics) {
+    let Refreshed { drift, warnings, mut unchecked, explained, mut symptoms } = refreshed;
+    let mut drift = Findings(drift);
     health.problems.retain(|it| {
         let is_explained = it.fault == Fault::RestartLoop && explained.contains(&it.host);
         !is_explained && !unchecked.contains_key(&it.host)
     });
     for (host, checked) in health.hosts {
-        // Drift such as a missing record already says why the host has no services to check.
-        let has_drift = drift.iter().any(|it| it.starts_with(&format!("{host}: ")));
-        if let (Err(reason), false) = (checked, has_drift) {
+        // A missing record already says why the host has no services to check.
+        let lacks_record = drift.hosts(About::NoRecord).any(|it| it == host);
+        if let (Err(reason), false) = (checked, lacks_record) {
             unchecked.entry(host).or_insert(reason);
         }
     }
     symptoms.retain(|host, _| {
         !health.problems.iter().any(|it| it.host == *host && it.fault.is_outage())
     });
-    drift.extend(symptoms.iter().map(|(host, symptom)| format!("{host}: {symptom}")));
+    drift.0.extend(symptoms.iter().map(|(host, symptom)| Finding::on(host, symptom)));
     let (repairable, others): (Vec<_>, Vec<_>) =
         health.problems.iter().partition(|it| it.fault.advice(&it.service).is_none());
-    drift.extend(repairable.iter().map(ToString::to_string));
+    drift.0.extend(repairable.into_iter().map(Finding::from));
 
     let expiries =
         health.expiries.iter().map(|it| Diagnostic::warning(it.to_string(), it.advice()));
     let all =
         unobserved(&unchecked).chain(warnings).chain(problem_warnings(&others)).chain(expiries);
-    titled(object, all)
+    (drift, titled(object, all))
 }
 
 /// Returns the warnings for [`Health::advice`]. Unlike those of [`report`], they never make a refresh fail.
@@ -120,6 +122,13 @@ pub(crate) fn unhealthy(
     let warnings =
         warnings.iter().map(|it| retitled(it, Diagnostic::error, it.summary().to_owned()));
     Some(warnings.chain(drift).collect::<Diagnostics>()).filter(Diagnostics::has_errors)
+}
+
+/// Returns the warning for a plan whose `drift` another provider version has written.
+pub(crate) fn not_refreshed(object: &str) -> Diagnostic {
+    let detail = "Another provider version has written `drift`, and this plan has not refreshed it. The plan may lack steps, and its apply stops before any step that removes a host or moves data aside.";
+    Diagnostic::warning(format!("{object} was not refreshed"), detail)
+        .hint("Plan without `-refresh=false`.")
 }
 
 /// Describes the services that are still down after an apply, with the next actions. Returns `None` if there is none.
@@ -172,9 +181,8 @@ mod tests {
             problems: problems.iter().map(|it| Problem::new(it.0, UNIT, it.1.clone())).collect(),
             ..Health::default()
         };
-        let mut drift = Vec::new();
-        let warnings = report("etcd cluster \"prod\"", refreshed, health, &mut drift);
-        (drift, warnings.iter().map(|it| it.summary().to_owned()).collect())
+        let (drift, warnings) = report("etcd cluster \"prod\"", refreshed, health);
+        (drift.lines(), warnings.iter().map(|it| it.summary().to_owned()).collect())
     }
 
     #[test]
@@ -193,6 +201,17 @@ mod tests {
                 "etcd cluster \"prod\": etcd-prod.service on a, b is close to its quota",
             ]
         );
+    }
+
+    #[test]
+    fn warns_of_unchecked_host_that_has_drift() {
+        let titles =
+            |finding| reported(Refreshed { drift: vec![finding], ..Refreshed::default() }, &[]).1;
+        assert_eq!(
+            titles(Finding::on("c", "a file was edited")),
+            ["etcd cluster \"prod\": c cannot be checked"]
+        );
+        assert_eq!(titles(Finding::on("c", "no record").about(About::NoRecord)), [""; 0]);
     }
 
     #[test]

@@ -19,7 +19,7 @@ use tfplugin::value::Value;
 use super::host::{HostModel, target};
 use super::{control_plane_access, etcd_access};
 use crate::actions::backup;
-use crate::actions::health::Layer;
+use crate::actions::layer::Layer;
 use crate::actions::local_file::{create_file, remove_file, replace_file};
 use crate::engine::Fleet;
 use crate::provider::{Client, Unresolved};

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use planner::health::Finding;
 use planner::name::Name;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
@@ -28,12 +29,12 @@ impl UnfinishedHosts {
         self.0.entry(key).or_insert(part);
     }
 
-    /// Removes the observations of former hosts from `observations`, and forgets the hosts that turn out to be clean. Returns a drift
-    /// line for each observed host that still needs cleaning up.
+    /// Removes the observations of former hosts from `observations`, and forgets the hosts that turn out to be clean. Returns a
+    /// finding for each observed host that still needs cleaning up.
     pub(crate) fn drift<HostObservation: SeenHost>(
         &mut self,
         observations: &mut BTreeMap<String, HostObservation>,
-    ) -> Vec<String> {
+    ) -> Vec<Finding> {
         let former: BTreeMap<_, _> = observations.extract_if(.., |key, _| is_former(key)).collect();
         // A machine that is also a current host, under another address, needs no cleanup.
         let needs_cleanup = |it: &HostObservation| {
@@ -44,7 +45,7 @@ impl UnfinishedHosts {
         });
         let seen =
             self.0.keys().filter(|key| fleet_key(key).is_some_and(|it| former.contains_key(&it)));
-        seen.map(|key| format!("{key}: an interrupted apply left this host partly set up"))
+        seen.map(|key| Finding::on(key, "an interrupted apply left this host partly set up"))
             .collect()
     }
 
@@ -154,14 +155,14 @@ mod tests {
     fn forgets_hosts_that_are_clean() {
         let mut begun = UnfinishedHosts(parts("b").as_object().unwrap().clone());
         let mut seen = observations("+a -former/b");
-        assert_eq!(begun.drift(&mut seen), [""; 0]);
+        assert_eq!(begun.drift(&mut seen), []);
         assert_eq!((seen.len(), begun), (1, UnfinishedHosts::default()));
     }
 
     #[test]
     fn forgets_hosts_that_never_answer() {
         let mut begun = UnfinishedHosts(parts("b").as_object().unwrap().clone());
-        assert_eq!(begun.drift(&mut observations("+a")), [""; 0]);
+        assert_eq!(begun.drift(&mut observations("+a")), []);
         let locations = Locations::from([("former/b".to_owned(), String::new())]);
         begun.after(&[parts("a")], &locations, &observations("+a"));
         assert_eq!(begun, UnfinishedHosts::default());

@@ -92,7 +92,7 @@ impl Terraform {
         Self { agents: agents(content), ..self }
     }
 
-    fn config(&self, config: &Json) -> Datum {
+    pub(crate) fn config(&self, config: &Json) -> Datum {
         datum(config, self.resource.schema().ty())
     }
 
@@ -194,7 +194,8 @@ impl Terraform {
         outcome(&seen.diags)
     }
 
-    async fn plan(&self, client: &Client, config: &Datum) -> Result<Saved, String> {
+    /// Plans without a refresh.
+    pub(crate) async fn plan(&self, client: &Client, config: &Datum) -> Result<Saved, String> {
         let attributes = &self.resource.schema().attributes;
         let before = self.stored.as_ref();
         let prior = before.map_or(Datum::Null, |it| it.state.clone());

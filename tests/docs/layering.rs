@@ -7,6 +7,7 @@
     reason = "a test reads the sources and fails loudly"
 )]
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -34,6 +35,17 @@ fn keeps_layers_apart() {
         sources.iter().filter_map(|(path, text)| Some((path.strip_prefix("src/")?, text)));
     let errors: Vec<_> = provider.flat_map(|(path, text)| layering(path, text)).collect();
     assert!(errors.is_empty(), "{}", errors.join("\n"));
+}
+
+#[test]
+fn finds_no_circle_among_actions() {
+    let sources = sources();
+    let actions = sources
+        .iter()
+        .filter_map(|(path, text)| Some((path.strip_prefix("src/actions/")?, text.as_str())));
+    let uses = uses_of_modules(&actions.collect());
+    assert!(uses["etcd"].contains("control_plane") && uses["etcd"].contains("hosts"), "{uses:?}");
+    assert_eq!(in_circles(uses), BTreeMap::new());
 }
 
 #[test]
@@ -83,7 +95,7 @@ fn layering(path: &str, text: &str) -> Vec<String> {
     let Some((_, allowed)) = MAY_USE.iter().find(|(name, _)| *name == layer) else {
         return vec![format!("{path}: `{layer}` is not in the table in tests/docs/layering.rs")];
     };
-    let mut used = layers_used(&tokens(text), module.len());
+    let mut used = names_used(&tokens(text), module.len(), &["crate"]);
     used.sort();
     used.dedup();
     used.iter()
@@ -92,8 +104,51 @@ fn layering(path: &str, text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Returns the first name after each `crate::`, `terraform_provider_ha::`, or chain of `super::` that reaches the crate root.
-fn layers_used(tokens: &[String], depth: usize) -> Vec<String> {
+/// The modules that each module uses.
+type Uses = BTreeMap<String, BTreeSet<String>>;
+
+/// Returns the dependencies between the modules of `actions`, whose files are given by their paths in that folder. Tests and fakes do not
+/// count. A name that `mod.rs` exports counts for the module that defines it.
+fn uses_of_modules(files: &BTreeMap<&str, &str>) -> Uses {
+    let root = tokens(files["mod.rs"]);
+    let exports = (0..root.len())
+        .filter(|i| root[*i] == "self")
+        .flat_map(|i| heads(&root, i + 4).into_iter().map(move |name| (name, i + 2)));
+    let exports: BTreeMap<_, _> = exports.collect();
+    let mut uses = Uses::new();
+    for (path, text) in files {
+        let module: Vec<_> =
+            path.trim_end_matches(".rs").split('/').filter(|it| *it != "mod").collect();
+        if module.is_empty()
+            || module.iter().any(|it| it.starts_with("fake") || ["tests", "machines"].contains(it))
+        {
+            continue;
+        }
+        let code = text.split("\nmod tests {").next().unwrap();
+        let names = names_used(&tokens(code), module.len(), &["crate", "::", "actions"]);
+        let others =
+            names.into_iter().map(|it| exports.get(&it).map_or(it, |at| root[*at].clone()));
+        uses.entry(module[0].to_owned()).or_default().extend(others.filter(|it| it != module[0]));
+    }
+    uses
+}
+
+/// Returns the modules that are in a circle or between two, by removing all others.
+fn in_circles(mut uses: Uses) -> Uses {
+    loop {
+        let before = uses.clone();
+        uses.retain(|name, used| {
+            used.retain(|it| before.contains_key(it));
+            !used.is_empty() && before.values().any(|it| it.contains(name))
+        });
+        if uses == before {
+            return uses;
+        }
+    }
+}
+
+/// Returns the first name after each path to a module: the tokens `module`, or a chain of `super::` that climbs `depth` levels.
+fn names_used(tokens: &[String], depth: usize, module: &[&str]) -> Vec<String> {
     let at = |i: usize| tokens.get(i).map_or("", String::as_str);
     let (mut found, mut braces, mut inline) = (Vec::new(), 0_usize, Vec::new());
     for i in 0..tokens.len() {
@@ -111,10 +166,17 @@ fn layers_used(tokens: &[String], depth: usize) -> Vec<String> {
                 }
                 braces = braces.saturating_sub(1);
             }
-            "crate" | "terraform_provider_ha" if starts_path && at(i + 1) == "::" => {
-                found.extend(heads(tokens, i + 2));
+            "crate" | "terraform_provider_ha"
+                if starts_path
+                    && module[1..]
+                        .iter()
+                        .chain(&["::"])
+                        .zip(i + 1..)
+                        .all(|(it, i)| at(i) == *it) =>
+            {
+                found.extend(heads(tokens, i + module.len() + 1));
             }
-            "super" if starts_path => {
+            "super" if starts_path && at(i + 1) == "::" => {
                 let climbs = (i..).step_by(2).take_while(|i| at(*i) == "super").count();
                 if climbs >= depth + inline.len() {
                     found.extend(heads(tokens, i + 2 * climbs));
@@ -270,6 +332,33 @@ mod tests_of_the_tests {
             r##"const S: &str = r#"a "quoted" text"#; use crate::actions;"##,
         ] {
             check("engine/etcd/next.rs", text, &[error]);
+        }
+    }
+
+    #[test]
+    fn detects_circle() {
+        let circle = |second: &str| {
+            let files = [
+                ("mod.rs", "pub use self::a::{One, two};"),
+                ("a/x.rs", "use super::super::b::B;"),
+                ("b.rs", second),
+                ("c.rs", "use super::b;"),
+            ];
+            in_circles(uses_of_modules(&files.into())).into_keys().collect::<Vec<_>>()
+        };
+        for text in [
+            "use super::a::A;",
+            "use crate::actions::{c2, two};",
+            "fn f() { crate::actions::a::f() }",
+        ] {
+            assert_eq!(circle(text), ["a", "b"], "{text}");
+        }
+        for text in [
+            "use crate::engine::a;",
+            "pub(in crate::actions) fn a() {} struct S { pub(super) a: u8 }",
+            "\nmod tests { use crate::actions::a; }",
+        ] {
+            assert_eq!(circle(text), [""; 0], "{text}");
         }
     }
 

@@ -305,7 +305,7 @@ impl Local {
     /// Returns the drift that an apply would repair.
     pub(crate) async fn drift(&self) -> Vec<String> {
         let (run_config, layouts, observations) = self.observations().await;
-        drift(&run_config, &layouts, &observations)
+        drift(&run_config, &layouts, &observations).iter().map(ToString::to_string).collect()
     }
 
     pub(crate) async fn access(&self) -> Access {

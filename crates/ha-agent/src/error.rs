@@ -15,6 +15,9 @@ pub(super) enum AgentError {
     /// The host is not in the state that the call needs. Nothing was changed.
     #[error("{0}")]
     Refused(String),
+    /// The content of a snapshot is damaged, so an older one may serve instead. Nothing was changed.
+    #[error("{0}")]
+    Damaged(String),
     /// The operation was attempted, and the operating system returned an error.
     #[error("cannot {doing}")]
     Failed { doing: String, source: io::Error },
@@ -51,6 +54,7 @@ impl From<AgentError> for Status {
         match error {
             AgentError::Invalid(_) => Self::invalid_argument(text),
             AgentError::Refused(_) => Self::failed_precondition(text),
+            AgentError::Damaged(_) => Self::data_loss(text),
             AgentError::Failed { .. } => Self::internal(text),
             // The client treats this code as a connection that was lost during the call.
             AgentError::GoingDown(_) => Self::unavailable(text),

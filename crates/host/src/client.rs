@@ -319,6 +319,9 @@ impl Host {
             {
                 HostError::Failed { host, call, reason: status.message().to_owned() }
             }
+            (None, Code::DataLoss) if status.source().is_none() => {
+                HostError::Damaged { host, call, reason: status.message().to_owned() }
+            }
             _ => HostError::Interrupted { host, call, source: cause(status) },
         }
     }

@@ -31,6 +31,16 @@ pub enum HostError {
         /// The reason that the host reported.
         reason: String,
     },
+    /// The call ran and found that the content of a snapshot is damaged, as opposed to a full disk or a failed download.
+    #[error("{host}: cannot {call}: {reason}")]
+    Damaged {
+        /// The host.
+        host: HostName,
+        /// The operation, in the imperative.
+        call: String,
+        /// The damage that the host reported.
+        reason: String,
+    },
     /// The call may have run: the connection broke during it, or the server returned an error that leaves its effect uncertain. Observe
     /// the host before doing anything else.
     #[error("{host}: could not confirm the request to {call}")]
@@ -50,6 +60,7 @@ impl HostError {
         match self {
             Self::Unreachable { host, .. }
             | Self::Failed { host, .. }
+            | Self::Damaged { host, .. }
             | Self::Interrupted { host, .. } => host,
         }
     }
@@ -60,7 +71,7 @@ impl HostError {
             Self::Unreachable { source, .. } => {
                 source.downcast_ref().is_none_or(ConnectError::is_transient)
             }
-            Self::Failed { .. } => false,
+            Self::Failed { .. } | Self::Damaged { .. } => false,
             Self::Interrupted { .. } => true,
         }
     }

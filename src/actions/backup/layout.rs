@@ -12,7 +12,7 @@ use formats::service::{self, Definition, Hardening, Service};
 use host::{File, HostName, Hosts};
 use planner::name::{ClusterName, Name};
 
-use crate::actions::{OwnedResource, etcd};
+use crate::actions::{OwnedResource, etcd_client};
 
 /// Fixed path that represents the agent binary in a stamp, regardless of where it is installed.
 pub(super) const PROGRAM: &str = "/usr/local/lib/ha/backup/ha-agent";
@@ -176,7 +176,7 @@ impl HostLayout {
     }
 
     fn settings(&self, run_config: &RunConfig) -> Settings {
-        let at = etcd::client_files(run_config.cluster.as_str());
+        let at = etcd_client::client_files(run_config.cluster.as_str());
         let mut settings = Settings::new(
             run_config.name.to_string(),
             Cluster {

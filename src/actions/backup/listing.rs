@@ -1,6 +1,6 @@
 //! Listing of the existing snapshots.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use formats::backup::{Manifest, ObjectStore, Selection, UnixSeconds};
 use host::messages::{self, Backup};
@@ -16,6 +16,8 @@ pub struct Stored {
     pub snapshots: Vec<(String, Manifest)>,
     /// Unusable snapshots by name, each with its location and the reason.
     pub unverified: BTreeMap<String, (String, String)>,
+    /// The names of the unusable snapshots that have no manifest. Another tool may have written their files.
+    pub without_manifest: BTreeSet<String>,
     /// The error of each host that did not answer, or of the store if it could not be read.
     pub unreachable: BTreeMap<String, Unusable>,
     /// Key of the host through which the store was read.
@@ -38,6 +40,9 @@ impl Stored {
                 Err(error) => {
                     let why =
                         if backup.error.is_empty() { error.to_string() } else { backup.error };
+                    if !backup.files.contains(&Manifest::file_name_of(&backup.name)) {
+                        self.without_manifest.insert(backup.name.clone());
+                    }
                     self.unverified.insert(backup.name, (at.to_owned(), why));
                 }
             }

@@ -22,7 +22,7 @@ pub(super) use self::layout::unit;
 pub use self::layout::{Destination, HostLayout, RunConfig};
 pub(in crate::actions) use self::listing::message;
 pub use self::listing::{Stored, stored, stored_in};
-pub use self::observation::{HostObservation, OTHER_AGENT};
+pub use self::observation::HostObservation;
 use crate::actions::{former_key, is_former, seen, split_answers};
 use crate::engine::{Fleet, World};
 

@@ -6,14 +6,12 @@ use formats::backup::{Activity, Failure, MissingDisk, disk_record};
 use host::messages::{self, FactsReply, FactsRequest, file};
 use host::{File, Host, HostError};
 use planner::backup::{Agent, Facts};
+use planner::health::{About, Finding};
 use planner::host::MachineId;
 use sha256::Sha256;
 
 use super::layout::{HostLayout, KEYS_MODE, PROGRAM, RunConfig};
 use crate::actions::{Marker, Recorded, Running, record_name, stamp, stamp_path};
-
-/// End of the drift message for a host whose agent must be updated.
-pub const OTHER_AGENT: &str = "the backup agent is from another provider version";
 
 /// Observed state of a host that answered completely.
 #[derive(Clone, Debug)]
@@ -84,28 +82,34 @@ impl HostObservation {
         self.drill_failure.as_ref()
     }
 
-    /// Returns a message for each difference on this host that an apply would repair.
-    pub fn drift(&self, layout: &HostLayout, run_config: &RunConfig) -> Vec<String> {
+    /// Returns the differences on this host that an apply would repair.
+    pub fn drift(&self, layout: &HostLayout, run_config: &RunConfig) -> Vec<Finding> {
         let (key, unit) = (&layout.key, run_config.unit());
         if !self.is_ours() {
-            return vec![format!("{key}: the host has no record of the backup")];
+            return vec![
+                Finding::on(key, "the host has no record of the backup").about(About::NoRecord),
+            ];
         }
-        let mut found: Vec<_> = self.edited.iter().map(|it| format!("{key}: {it}")).collect();
+        let mut found: Vec<_> = self.edited.iter().map(|it| Finding::on(key, it)).collect();
         if self.program.is_none() {
-            found.push(format!("{key}: {} is missing", layout.program()));
+            found.push(Finding::on(key, format!("{} is missing", layout.program())));
         } else if !self.has_agent() {
-            found.push(format!("{key}: {OTHER_AGENT}"));
+            found.push(
+                Finding::on(key, "the backup agent is from another provider version")
+                    .about(About::Agent),
+            );
         }
         if !self.keys.are_current {
-            found.push(format!(
-                "{key}: the object store credentials file differs from the configuration"
+            found.push(Finding::on(
+                key,
+                "the object store credentials file differs from the configuration",
             ));
         }
         if let Some(missing) = &self.facts.missing_disk {
-            found.push(format!("{key}: {missing}"));
+            found.push(Finding::on(key, missing).about(About::Disk));
         }
         if self.is_up && found.is_empty() && !self.facts.runs {
-            found.push(format!("{key}: {unit} is running with outdated settings"));
+            found.push(Finding::on(key, format!("{unit} is running with outdated settings")));
         }
         found
     }

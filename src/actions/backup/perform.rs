@@ -151,7 +151,10 @@ impl Backups<'_> {
 
 /// Adds the consequence and the way out to the error of a drill that ran and failed.
 fn with_drill_advice(error: HostError) -> HostError {
-    let HostError::Failed { host, reason, .. } = error else { return error };
+    let (HostError::Failed { host, reason, .. } | HostError::Damaged { host, reason, .. }) = error
+    else {
+        return error;
+    };
     let reason = format!(
         "{}. Until a drill passes, do not rely on the snapshots of this backup. To apply without a drill, remove `restore_drill`",
         reason.trim_end_matches('.')

@@ -14,20 +14,26 @@ use std::time::SystemTime;
 
 use host::messages::FactsRequest;
 use host::{File, Host, HostError, HostName, Locked};
+use planner::health::{About, Finding};
+use planner::name::Name;
 use planner::pki::rotation::{Ca, CaSpec, MAIN, Phase, RotationError, Signer, restart_mark};
 use planner::pki::transition::{CaStatus, CaStatuses};
 use planner::pki::{Certificate, CertificateSpec, Digest, Found, Profile, chain};
 use sha256::Sha256;
 use time::OffsetDateTime;
 
+pub(super) use self::phases::Clients;
 pub use self::phases::{Holders, Rotates, approve_removal, converge_with_rotation, repair_cas};
 pub(super) use self::rotation_file::{ROTATION_FILE, RotationFile};
 use crate::engine::{Fleet, most_severe};
 
 /// Name of the restart mark file in the certificate directory. A change of its content restarts the services.
 pub(super) const MARK: &str = "ca-rotation.mark";
-/// End of the drift message for a host with an unfinished rotation.
-pub const UNFINISHED: &str = "a CA rotation is not finished, or the CA files were edited";
+/// Returns the finding for a host whose CA files are not those of a finished phase.
+pub(super) fn unfinished(host: &Name) -> Finding {
+    Finding::on(host, "a CA rotation is not finished, or the CA files were edited")
+        .about(About::CaRotation)
+}
 
 /// The location and desired state of one resource's CAs.
 pub(super) struct CaSet<'a> {

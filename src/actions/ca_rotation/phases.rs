@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
 
+use futures_util::future::BoxFuture;
 use host::HostError;
 use planner::pki::rotation::RotationError;
 use planner::pki::transition::{CaStatuses, Transition};
-use planner::pki::{Profile, chain};
+use planner::pki::{Certificate, Profile, chain};
 use planner::{Kind, Step};
 use tokio::select;
 use tokio::time::timeout_at;
 
 use super::{CaSet, HostCas, Rotation, RotationFile, Seen, now, statuses};
-use crate::actions::etcd::RecordedClients;
 use crate::engine::{ApprovedChanges, Converged, Fleet, Run, Stopped, World, converge};
 
 /// A [`World`] whose resource has CAs that can be rotated.
@@ -30,6 +30,12 @@ pub trait Rotates: World {
     fn holders(&mut self) -> Option<Holders<'_>>;
 }
 
+/// The clients that must have the newest CA before a rotation goes on.
+pub(in crate::actions) trait Clients: Send + Sync {
+    /// Checks that no client needs another CA than `ca`.
+    fn check<'a>(&'a self, ca: &'a Certificate) -> BoxFuture<'a, Result<(), RotationError>>;
+}
+
 /// The hosts that hold the CAs of a resource.
 pub struct Holders<'a> {
     pub(in crate::actions) set: CaSet<'a>,
@@ -41,7 +47,7 @@ pub struct Holders<'a> {
     /// The certificates that the main CA signs.
     pub(in crate::actions) profiles: Vec<Profile>,
     /// The control planes that use an etcd cluster.
-    pub(in crate::actions) clients: Option<RecordedClients<'a>>,
+    pub(in crate::actions) clients: Option<Box<dyn Clients + 'a>>,
 }
 
 /// A transition of one CA.

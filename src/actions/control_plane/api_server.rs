@@ -13,6 +13,7 @@ use planner::control_plane::{CaKind, Component, EtcdEndpoint, Route, etcd_server
 use planner::name::ClusterName;
 
 use super::access::PROVIDER;
+use super::applied::Links;
 use super::handover::move_leaders;
 use super::health::{Server, becomes_ready, is_ready};
 use super::host_state::HostState;
@@ -54,7 +55,7 @@ pub(in crate::actions) async fn observe_api_server(
     let names = [record.as_str()];
     let (records, found) = tokio::try_join!(host.records(&names), Deployed::read(host, name))?;
     let record = records.first().and_then(|it| Record::parse(it.format, &it.content).ok());
-    let uses_cluster = |it: &Record| it.applied.get("etcd").is_some_and(|it| it["id"] == cluster);
+    let uses_cluster = |it: &Record| Links::of(&it.applied).etcd.is(cluster);
     let (Some(record), Some(found)) = (record.filter(uses_cluster), found) else { return Ok(None) };
     let serves = match Server::started_with(found.running()) {
         Some(server) => is_ready(host, server, &credentials(host, &found.name).await?).await,

@@ -7,6 +7,7 @@ use host::messages::SignRequest;
 use host::{File, HostError, Locked};
 use planner::Next;
 use planner::control_plane::{API_SERVER_LEAVES, CaKind, Component};
+use planner::health::Finding;
 use planner::name::Name;
 use planner::pki::{self, Desired, Found, Leaf, Pair, Profile, Seen, Spec, Step};
 
@@ -83,12 +84,12 @@ fn observed(
     pki::Observed { now: now(), hosts }
 }
 
-/// Returns the drift lines for the keys and certificates of the configured nodes.
+/// Returns the findings about the keys and certificates of the configured nodes.
 pub(super) fn drift(
     run_config: &RunConfig,
     layouts: &BTreeMap<String, HostLayout>,
     observations: &BTreeMap<String, HostObservation>,
-) -> Vec<String> {
+) -> Vec<Finding> {
     let ours = observations.iter().filter(|(key, it)| it.is_ours() && !is_former(key));
     let keys: BTreeSet<_> = ours.map(|(key, _)| key.clone()).collect();
     if keys.is_empty() {
@@ -105,10 +106,9 @@ pub(super) fn drift(
     }
     let is_torn = |key: &&String| observations.get(*key).is_some_and(|it| !it.copies.are_right());
     let torn = keys.iter().filter(is_torn).filter_map(|it| layouts.get(it));
-    let sentence = |it: &HostLayout| {
-        format!("{}: a copy of a key or CA certificate is missing or was edited", it.name)
-    };
-    found.extend(torn.map(sentence));
+    found.extend(torn.map(|it| {
+        Finding::on(&it.name, "a copy of a key or CA certificate is missing or was edited")
+    }));
     found.sort();
     found.dedup();
     found

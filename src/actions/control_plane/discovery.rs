@@ -9,10 +9,10 @@ use planner::control_plane::{CaKind, Endpoint};
 use planner::health::Unusable;
 use planner::name::ClusterName;
 use planner::pki::rotation::{Ca, MAIN, issuers};
-use serde_json::Value as Json;
 use tokio::time::timeout;
 
 use super::KIND;
+use super::applied::Links;
 use super::layout::{ca, dir};
 use crate::actions::ca_rotation::{ROTATION_FILE, RotationFile, read_text};
 use crate::actions::unreachable;
@@ -86,7 +86,7 @@ async fn read(host: &Host, name: &ClusterName, id: &str) -> Result<Discovered, H
     if record.id != id {
         return Err(failed("the host belongs to another control plane of the same name"));
     }
-    let endpoint = record.applied.get("endpoint").and_then(Json::as_str).unwrap_or_default();
+    let endpoint = Links::of(&record.applied).endpoint.unwrap_or_default();
     if endpoint.parse::<Endpoint>().is_err() {
         return Err(failed("the record has no valid endpoint"));
     }
@@ -104,5 +104,5 @@ async fn read(host: &Host, name: &ClusterName, id: &str) -> Result<Discovered, H
     if issuers(&bundle).is_empty() {
         return Err(failed("the host has no CA certificate"));
     }
-    Ok(Discovered { endpoint: endpoint.to_owned(), ca: bundle, revision: rotation.revision })
+    Ok(Discovered { endpoint, ca: bundle, revision: rotation.revision })
 }

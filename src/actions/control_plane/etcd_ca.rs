@@ -7,6 +7,7 @@ use planner::control_plane::Component;
 use planner::pki::Certificate;
 use planner::pki::rotation::issuers;
 
+use super::applied::Links;
 use super::layout::{ETCD_CREDENTIALS, dir};
 use super::{ControlPlane, KIND};
 use crate::actions::ca_rotation::read_text;
@@ -25,12 +26,12 @@ pub(in crate::actions) async fn depends_on_other_ca(
     let claim = Claim { kind: KIND.to_owned(), name: name.to_owned(), id: None, given: None };
     let records = host.records(&[&record_name(&claim)]).await?;
     let record = records.first().and_then(|it| Record::parse(it.format, &it.content).ok());
-    let etcd = record.as_ref().and_then(|it| it.applied.get("etcd"));
-    let (Some(etcd), Ok(name)) = (etcd.filter(|it| it["id"] == cluster), name.parse()) else {
+    let etcd = record.map(|it| Links::of(&it.applied).etcd);
+    let (Some(etcd), Ok(name)) = (etcd.filter(|it| it.is(cluster)), name.parse()) else {
         return Ok(false);
     };
     // An apply updates the record after it has restarted the API servers.
-    let has_restarted = issuers(etcd["ca_certificate"].as_str().unwrap_or_default()).contains(ca);
+    let has_restarted = issuers(&etcd.ca_certificate.unwrap_or_default()).contains(ca);
     let client = read_text(host, &format!("{}/pki", dir(&name)), ETCD_CREDENTIALS[1]).await?;
     let client = Certificate::parse(client.as_bytes());
     Ok(!has_restarted || client.is_ok_and(|it| !it.is_signed_by(ca)))

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clients::etcd::{Api, CallError, Credentials};
+use formats::consumers::{Consumer, Consumers};
 use host::messages::SignRequest;
 use host::{HostError, Locked};
 use planner::control_plane::{Data, EncryptionKey, Keyring};
@@ -12,9 +13,10 @@ use planner::name::Name;
 use serde_json::Value as Json;
 
 use super::adoption::take_offer;
+use super::applied::{Links, Machine};
 use super::certificates::sign_all;
 use super::{ControlPlane, RunConfig};
-use crate::actions::etcd::{self, Consumer, Consumers, issue};
+use crate::actions::etcd_client::{self, issue};
 use crate::actions::host_state::Journal as _;
 use crate::actions::{Recorded, record_name, write_record};
 use crate::engine::causes;
@@ -123,9 +125,7 @@ impl ControlPlane<'_> {
     /// Repeats the registration if the etcd hosts have an `instance_id`. A replaced machine has no record of the control plane, and
     /// the last record would be lost with the last original machine.
     pub(super) async fn register_on_replaceable_etcd(&mut self) {
-        let etcd = self.run_config.own.applied.get("etcd");
-        let hosts = etcd.and_then(|it| it["hosts"].as_object());
-        if hosts.is_some_and(|all| all.values().any(|it| it["host"]["instance_id"].is_string())) {
+        if Links::of(&self.run_config.own.applied).etcd.has_instance_id() {
             let secret = self.first_secret();
             self.report_to_etcd(secret.as_ref()).await;
         }
@@ -166,9 +166,8 @@ impl ControlPlane<'_> {
     /// Returns the consumer record. A restore of etcd uses it to stop the API servers and to tell which keys can decrypt the data.
     fn as_consumer(&self, secret: Option<&EncryptionKey>) -> Consumer {
         let own = &self.run_config.own;
-        let nodes = own.applied.get("nodes").and_then(|it| it.as_object());
-        let transport = |(key, node): (&String, &Json)| (key.clone(), node["host"].clone());
-        let hosts = nodes.into_iter().flatten().map(transport).collect();
+        let hosts =
+            Links::of(&own.applied).nodes.into_iter().map(|(key, it)| (key, it.host)).collect();
         let encryption_key = secret.map(|first| {
             let rotated = self.latest_keyring().unwrap_or_default();
             Keyring { first: Some(first.clone()), ..rotated }.fingerprints().join(",")
@@ -178,14 +177,14 @@ impl ControlPlane<'_> {
 
     fn etcd_claim(&self) -> Claim {
         let name = self.run_config.etcd.name.to_string();
-        Claim { kind: etcd::KIND.to_owned(), name, id: None, given: None }
+        Claim { kind: etcd_client::KIND.to_owned(), name, id: None, given: None }
     }
 }
 
 /// Returns true if the record of a node names another etcd cluster than the configuration does.
 pub(super) fn had_other_etcd(recorded: &Recorded, run_config: &RunConfig) -> bool {
     let Recorded::Ours(record) = recorded else { return false };
-    let ids = [&record.applied, &run_config.own.applied].map(|it| it.get("etcd")?["id"].as_str());
+    let ids = [&record.applied, &run_config.own.applied].map(|it| Links::of(it).etcd.id);
     matches!(ids, [Some(before), Some(now)] if before != now)
 }
 
@@ -193,7 +192,7 @@ pub(super) fn had_other_etcd(recorded: &Recorded, run_config: &RunConfig) -> boo
 fn is_replaced(other: &Consumer, own: &Consumer, lost_hosts: &BTreeSet<Name>) -> bool {
     let is_gone = |(key, host): (&String, &Json)| {
         lost_hosts.iter().any(|it| it.as_str() == key)
-            || own.hosts.values().any(|it| it["address"] == host["address"])
+            || own.hosts.values().any(|it| Machine::of(it).address == Machine::of(host).address)
     };
     other.name == own.name && other.hosts.iter().all(is_gone)
 }

@@ -12,12 +12,13 @@ use host::messages::{FactsRequest, Unit};
 use host::{Host, HostError, Locked};
 use planner::control_plane::Component;
 use planner::name::ClusterName;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::api_server::{credentials, is_at_rest};
 use super::health::{Server, holder_host};
 use super::layout::controller_port;
 use super::running::flag;
+use crate::engine::poll_until;
 
 /// The two components that elect a leader.
 pub(in crate::actions) const CONTROLLERS: [Component; 2] =
@@ -138,9 +139,9 @@ impl Leaders {
 
     async fn await_successors(&self, host: &Host) {
         for (component, _, previous) in &self.found {
-            while self.holder(host, *component).await.is_none_or(|it| it == *previous) {
-                sleep(POLL_INTERVAL).await;
-            }
+            let has_successor =
+                async || self.holder(host, *component).await.is_some_and(|it| it != *previous);
+            poll_until(POLL_INTERVAL, has_successor).await;
         }
     }
 }

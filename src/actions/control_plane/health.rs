@@ -10,6 +10,7 @@ use host::{Host, HostError};
 use planner::control_plane::{
     CaKind, Cidr, Component, Desired, Facts, KUBELET_CLIENT, Leader, Leaders,
 };
+use planner::health::{About, Finding};
 use planner::host::Unit;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -19,6 +20,7 @@ use super::{ControlPlane, HostLayout, HostObservation};
 use crate::actions::is_former;
 use crate::actions::signing::ClientKey;
 use crate::engine::Fleet;
+use crate::engine::poll_until;
 
 /// The time after which an unready component counts as stuck. An API server needs 3 s, or more if all start at once on few CPUs.
 const STUCK_AFTER: Duration = Duration::from_mins(1);
@@ -240,9 +242,7 @@ pub(super) async fn is_ready(host: &Host, server: Server, credentials: &Credenti
 
 /// Polls a controller manager or scheduler until it is healthy.
 async fn becomes_healthy(host: &Host, at: SocketAddr) {
-    while !is_controller_healthy(host, at).await {
-        sleep(POLL_INTERVAL).await;
-    }
+    poll_until(POLL_INTERVAL, || is_controller_healthy(host, at)).await;
 }
 
 /// Probes an API server once. Returns `None` if it is not ready or does not answer.
@@ -361,10 +361,8 @@ impl Round {
     }
 }
 
-const BINDING: &str = "the ClusterRoleBinding ";
-
-/// Asks the first ready API server for the provider's role bindings. Returns a drift line if one is missing.
-pub async fn binding_drift(fleet: &Fleet, access: &Access) -> Option<String> {
+/// Asks the first ready API server for the provider's role bindings. Returns a finding if one is missing.
+pub async fn binding_drift(fleet: &Fleet, access: &Access) -> Option<Finding> {
     let credentials = &credentials(fleet, access).await?;
     let asked = fleet.first(async |key, host| {
         let missing = async {
@@ -380,12 +378,8 @@ pub async fn binding_drift(fleet: &Fleet, access: &Access) -> Option<String> {
             HostError::Unreachable { host: host.name().clone(), source }
         })
     });
-    Some(format!("{BINDING}{} is missing", asked.await.ok()??))
-}
-
-/// Returns true if a drift line comes from [`binding_drift`].
-pub fn is_binding_drift(sentence: &str) -> bool {
-    sentence.starts_with(BINDING)
+    let text = format!("the ClusterRoleBinding {} is missing", asked.await.ok()??);
+    Some(Finding::new(text).about(About::Binding))
 }
 
 #[cfg(test)]

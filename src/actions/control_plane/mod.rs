@@ -7,6 +7,7 @@
 mod access;
 mod adoption;
 mod api_server;
+mod applied;
 mod ca_holders;
 mod certificates;
 mod check;
@@ -50,7 +51,7 @@ use planner::Next;
 use planner::control_plane::{
     Component, Data, Facts, FailureCause, Node, Observed, Refusal, Rotation, Step, leave, next,
 };
-use planner::health::Unusable;
+use planner::health::{Finding, Unusable};
 use planner::name::Name;
 
 pub use self::access::{ADMINISTRATORS, Access, issue};
@@ -64,7 +65,7 @@ pub use self::discovery::{Discovered, discover};
 pub(super) use self::etcd_ca::depends_on_other_ca;
 pub(super) use self::handover::{CONTROLLERS, stop_leaders};
 use self::health::Round;
-pub use self::health::{binding_drift, is_binding_drift};
+pub use self::health::binding_drift;
 pub use self::issuers::{IssuerMismatch, issuer_mismatches};
 pub use self::layout::HostLayout;
 pub(super) use self::layout::{api_server_unit, ca_files};
@@ -72,10 +73,9 @@ pub use self::migration::{KUBEADM_BUNDLE, seal_kubeadm_keys};
 pub use self::observation::HostObservation;
 pub use self::preflight::{needs, network_needs};
 pub use self::recovery::{LastApplied, Recovery, RecoveryError};
-pub use self::retired_cas::{RETIRED_CA_DRIFT, RemoveRetiredCas, retired_ca_drift};
+pub use self::retired_cas::{RemoveRetiredCas, retired_ca_drift};
 pub use self::run_config::{RunConfig, profiles};
 pub use self::running::with_generation;
-pub use self::sealed_bundle::is_bundle_drift;
 pub use self::session::Session;
 pub use self::status::{NodeReport, Report, status};
 use crate::actions::{is_former, seen, split_answers};
@@ -263,12 +263,12 @@ pub fn key_rotation(observations: &BTreeMap<String, HostObservation>) -> Option<
     Facts::with_latest_keyring(observations.values().map(|it| &it.facts)).map(|it| it.rotation)
 }
 
-/// Returns one line for each difference that an apply would repair.
+/// Returns the differences that an apply would repair.
 pub fn drift(
     run_config: &RunConfig,
     layouts: &BTreeMap<String, HostLayout>,
     observations: &BTreeMap<String, HostObservation>,
-) -> Vec<String> {
+) -> Vec<Finding> {
     let hosts = layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
     let mut found: Vec<_> =
         hosts.flat_map(|(layout, observation)| observation.drift(layout, run_config)).collect();

@@ -13,7 +13,7 @@ use planner::control_plane::{Layout, ProxyState, Route, proxy_service};
 use planner::name::ClusterName;
 use sha256::{Sha256, hex};
 use tokio::io::AsyncReadExt as _;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::host_facts::HostReply;
 use super::layout::{ETCD_CREDENTIALS, UNITS};
@@ -21,6 +21,7 @@ use super::restart::prepare_start;
 use super::{ControlPlane, HostLayout};
 use crate::actions::remove_service;
 use crate::engine::most_severe;
+use crate::engine::poll;
 
 /// The time after which a proxy counts as hung. It is long, because the repair cuts the API server's connections.
 const STATUS_LIMIT: Duration = Duration::from_secs(8);
@@ -216,13 +217,9 @@ async fn await_verdict(
     settings: &Settings,
 ) -> Result<(), HostError> {
     let is_done = |it: Status| it.configured == settings.members && it.has_verdict();
-    let wait = async {
-        while !status(host, name).await?.is_some_and(is_done) {
-            sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
-    };
-    timeout(VERDICT_LIMIT, wait).await.unwrap_or(Ok(()))
+    let ask = async || Ok(status(host, name).await?.is_some_and(is_done));
+    let wait = poll(Duration::MAX, POLL_INTERVAL, ask, |it| !matches!(it, Ok(false)));
+    timeout(VERDICT_LIMIT, wait).await.unwrap_or(Ok(false)).map(drop)
 }
 
 /// Removes the proxy, its settings last.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use clients::kubernetes::{CallError, Request};
 use host::{HostError, HostName};
 use planner::control_plane::{CaKind, Component, Desired};
+use planner::health::{About, Finding};
 use planner::kubernetes;
 use planner::pki::Certificate;
 use planner::{Kind, Next, Step};
@@ -30,8 +31,8 @@ const KEYS: [(&str, CaKind); 2] =
 /// The timeout of one request to one API server.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The line of `drift` for a ConfigMap with a retired CA.
-pub const RETIRED_CA_DRIFT: &str = "the ConfigMap kube-system/extension-apiserver-authentication has a retired CA, whose clients aggregated API servers accept";
+/// The finding for a ConfigMap with a retired CA.
+const RETIRED: &str = "the ConfigMap kube-system/extension-apiserver-authentication has a retired CA, whose clients aggregated API servers accept";
 
 /// The CAs that at least one node trusts, by the keys of the ConfigMap.
 type Trusted = BTreeMap<&'static str, Vec<Certificate>>;
@@ -186,9 +187,9 @@ pub async fn retired_ca_drift(
     run_config: &RunConfig,
     layouts: &BTreeMap<String, HostLayout>,
     observations: &BTreeMap<String, HostObservation>,
-) -> Option<String> {
+) -> Option<Finding> {
     let mut config_map = ConfigMap::new(fleet, run_config, layouts, observations)?;
-    config_map.observe().await.ok()?.then(|| RETIRED_CA_DRIFT.to_owned())
+    config_map.observe().await.ok()?.then(|| Finding::new(RETIRED).about(About::RetiredCa))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use crate::actions::ca_rotation::CaSet;
 use crate::actions::programs::Programs;
 use crate::actions::record_name;
 use crate::actions::renewal::Renewal;
-use crate::actions::{OwnedResource, etcd};
+use crate::actions::{OwnedResource, etcd_client};
 
 /// The desired state of a control plane and the other inputs of one run.
 #[derive(Clone, Debug)]
@@ -47,7 +47,7 @@ pub struct RunConfig {
     /// The hosts in `migrate_from`, if this run creates the control plane.
     pub old_hosts: Option<Vec<Target>>,
     /// The etcd cluster that stores the objects.
-    pub etcd: etcd::Access,
+    pub etcd: etcd_client::Access,
 }
 
 impl RunConfig {
@@ -67,7 +67,7 @@ impl RunConfig {
 
     /// Returns the directory of that CA on the etcd hosts.
     pub(super) fn etcd_signer_directory(&self) -> String {
-        signer_directory(&self.etcd.ca, &etcd::ca(self.etcd.name.as_str()))
+        signer_directory(&self.etcd.ca, &etcd_client::ca(self.etcd.name.as_str()))
     }
 
     /// Returns the configuration of the service that renews a node's certificates.

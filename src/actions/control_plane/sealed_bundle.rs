@@ -18,16 +18,6 @@ use crate::actions::host_state::Journal;
 use crate::engine::most_severe;
 use crate::engine::record::Claim;
 
-/// Endings of the lines in `drift` whose repair may seal the bundle again.
-pub(super) const OUTDATED: &str = "its recovery bundle is not up to date";
-pub(super) const REWRITE_DUE: &str = "Secrets must be encrypted again";
-pub(super) const PHASE_DUE: &str = "a rotation of keys is not finished";
-
-/// Returns true if the repair of this line of `drift` may seal the recovery bundle again.
-pub fn is_bundle_drift(line: &str) -> bool {
-    [OUTDATED, REWRITE_DUE, PHASE_DUE].iter().any(|it| line.ends_with(it))
-}
-
 /// Lists the files that every bundle contains, relative to the `pki` directory.
 fn files(encryption: Encryption) -> Vec<String> {
     let ca = |it: CaKind| ["key", "crt"].map(|part| format!("{}/ca.{part}", it.file()));

@@ -15,9 +15,10 @@ use planner::pki::{
 use super::layout::{HostLayout, USER};
 use super::observation::now;
 use super::reply::pairs;
-use super::run_config::{PEER, RunConfig, SERVER, profiles};
+use super::run_config::{PEER, RunConfig, profiles};
 use super::{EtcdCluster, HostObservation, RecordedClients};
 use crate::actions::ca_rotation::{self, Holders, HostCas, Rotates};
+use crate::actions::etcd_client::SERVER;
 use crate::actions::is_former;
 use crate::actions::signing::{request, subject};
 use crate::engine::most_severe;
@@ -326,7 +327,11 @@ impl Rotates for EtcdCluster<'_> {
             hosts: host_cas(observations),
             unreachable: self.layouts.keys().find(is_unreachable).cloned(),
             profiles: profiles(&run_config.desired, &run_config.certificates),
-            clients: Some(RecordedClients { observations, run_config, connector: self.connector }),
+            clients: Some(Box::new(RecordedClients {
+                observations,
+                run_config,
+                connector: self.connector,
+            })),
         };
         (!self.is_destroy).then_some(holders)
     }

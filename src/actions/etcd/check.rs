@@ -12,11 +12,10 @@ use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
 use super::KIND;
-use super::access::{Access, credentials};
-use super::layout::certificates;
 use super::members::{Answer, ask_through};
 use super::run_config::PEER;
 use super::status::alarms;
+use crate::actions::etcd_client::{Access, certificates, credentials};
 use crate::actions::health::{
     Checked, Links, Services, check_hosts, expiries, retry_until, without_credentials,
 };

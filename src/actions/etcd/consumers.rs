@@ -5,19 +5,13 @@ use std::fmt;
 
 pub use formats::consumers::Consumer;
 pub(in crate::actions) use formats::consumers::Consumers;
+use futures_util::future::BoxFuture;
 use planner::pki::Certificate;
 use planner::pki::rotation::RotationError;
 
 use super::{ConnectFn, HostObservation, RunConfig};
+use crate::actions::ca_rotation::Clients;
 use crate::actions::control_plane::depends_on_other_ca;
-use crate::actions::host_state::Journal;
-use crate::engine::record::Claim;
-
-impl Journal for Consumers {
-    fn name(claim: &Claim) -> String {
-        Self::record(&claim.name)
-    }
-}
 
 /// A function that connects to the nodes of a control plane. The wrapper implements `Debug`.
 #[derive(Clone, Copy)]
@@ -30,10 +24,16 @@ impl fmt::Debug for Connector<'_> {
 }
 
 /// The control planes that the hosts of a cluster have recorded.
-pub(in crate::actions) struct RecordedClients<'a> {
+pub(super) struct RecordedClients<'a> {
     pub(super) observations: &'a BTreeMap<String, HostObservation>,
     pub(super) run_config: &'a RunConfig,
     pub(super) connector: Connector<'a>,
+}
+
+impl Clients for RecordedClients<'_> {
+    fn check<'a>(&'a self, ca: &'a Certificate) -> BoxFuture<'a, Result<(), RotationError>> {
+        Box::pin(self.ask_nodes(ca))
+    }
 }
 
 impl RecordedClients<'_> {
@@ -43,7 +43,7 @@ impl RecordedClients<'_> {
     ///
     /// # Errors
     /// A node depends on the previous CA, or no node of a control plane answers.
-    pub(in crate::actions) async fn check(&self, ca: &Certificate) -> Result<(), RotationError> {
+    async fn ask_nodes(&self, ca: &Certificate) -> Result<(), RotationError> {
         let ours = || self.observations.values().filter(|it| it.is_ours());
         let known: BTreeMap<_, _> = ours().flat_map(|it| &it.known.0).collect();
         // Keyed by name, because a control plane that was recovered without its state is recorded under two IDs.

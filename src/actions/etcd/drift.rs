@@ -3,17 +3,18 @@
 use std::collections::BTreeMap;
 
 use planner::etcd::Owner;
+use planner::health::{About, Finding};
 use planner::pki;
 
 use super::{HostLayout, HostObservation, RunConfig, certificates};
-use crate::actions::ca_rotation::UNFINISHED;
+use crate::actions::ca_rotation::unfinished;
 
 /// Lists the differences in files, settings and certificates that an apply would repair.
 pub fn drift(
     run_config: &RunConfig,
     layouts: &BTreeMap<String, HostLayout>,
     observations: &BTreeMap<String, HostObservation>,
-) -> Vec<String> {
+) -> Vec<Finding> {
     let hosts = layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
     let mut found: Vec<_> = hosts.flat_map(|(layout, seen)| of_host(layout, seen)).collect();
     if !observations.is_empty()
@@ -24,31 +25,35 @@ pub fn drift(
     found
 }
 
-fn of_host(layout: &HostLayout, seen: &HostObservation) -> Vec<String> {
+fn of_host(layout: &HostLayout, seen: &HostObservation) -> Vec<Finding> {
     let (name, unit, facts) = (&layout.name, layout.unit(), &seen.facts);
     if !facts.is_ours() {
-        return vec![format!("{name}: the host has no record of the cluster")];
+        return vec![
+            Finding::on(name, "the host has no record of the cluster").about(About::NoRecord),
+        ];
     }
     let mut found = Vec::new();
     if let Some((runs, called)) = seen.mislabeled {
-        found.push(format!("{name}: {unit} runs etcd {runs} instead of {called}"));
+        found.push(Finding::on(name, format!("{unit} runs etcd {runs} instead of {called}")));
     } else if seen.is_newer {
         // Not drift: an apply never downgrades etcd.
     } else if seen.is_unit_edited {
-        found.push(format!("{name}: {unit} was edited"));
+        found.push(Finding::on(name, format!("{unit} was edited")));
     } else if facts.running.is_some_and(|it| !it.is_current) {
-        found.push(format!("{name}: {unit} runs with outdated settings"));
+        found.push(Finding::on(name, format!("{unit} runs with outdated settings")));
     } else if seen.is_unit_legacy {
-        found.push(format!("{name}: {unit} was written by an earlier provider version"));
+        found.push(Finding::on(name, format!("{unit} was written by an earlier provider version")));
     }
-    found.extend(seen.pin_drift.iter().map(|it| format!("{name}: {it}")));
+    found.extend(seen.pin_drift.iter().map(|it| Finding::on(name, it)));
     let misowned = facts.misowned.iter();
-    found.extend(misowned.map(|path| format!("{name}: {path} is not owned by the user etcd")));
-    found.extend((!seen.ca_rotation.is_finished).then(|| format!("{name}: {UNFINISHED}")));
-    found.extend(seen.renewal.drift().map(|it| format!("{name}: {it}")));
-    found.extend(seen.defragmentation.drift().map(|it| format!("{name}: {it}")));
+    found.extend(
+        misowned.map(|path| Finding::on(name, format!("{path} is not owned by the user etcd"))),
+    );
+    found.extend((!seen.ca_rotation.is_finished).then(|| unfinished(name)));
+    found.extend(seen.renewal.drift().map(|it| Finding::on(name, it)));
+    found.extend(seen.defragmentation.drift().map(|it| Finding::on(name, it)));
     if !matches!(facts.owner, Owner::Ours { is_current: true }) {
-        found.push(format!("{name}: the provider's record on the host is outdated"));
+        found.push(Finding::on(name, "the provider's record on the host is outdated"));
     }
     found
 }

@@ -10,11 +10,11 @@ use planner::etcd::{
 };
 use tokio::time::timeout;
 
-use super::access::{Access, credentials};
 use super::layout::HostLayout;
 use super::members::{Round, ask_through, cluster};
 use super::observation::HostObservation;
 use super::run_config::RunConfig;
+use crate::actions::etcd_client::{Access, credentials};
 use crate::engine::Fleet;
 
 /// Timeout for the member list and the alarms. A member without a quorum would take 7 s to fail the request itself.

@@ -2,6 +2,7 @@
 
 use super::initial::{INITIAL, Initial};
 use crate::actions::ca_rotation::{MARK, ROTATION_FILE, read_text};
+use crate::actions::etcd_client::{ca, certificates};
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -27,11 +28,6 @@ pub(super) const SEGMENT: &str = ".wal";
 /// server/embed/etcd.go). The timeout is not part of the stamp, because systemd applies a new value without a restart.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Returns the directory that holds the keys and certificates of a cluster.
-pub(super) fn certificates(cluster: &str) -> String {
-    format!("/etc/etcd-{cluster}")
-}
-
 /// Returns true if the cluster owns the entry with this name in its certificate directory. A cluster named `backup` shares that
 /// directory with the settings of backups.
 pub(super) fn is_certificate(name: &str) -> bool {
@@ -47,28 +43,6 @@ pub(super) fn is_certificate(name: &str) -> bool {
         MARK,
     ]
     .contains(&name)
-}
-
-/// Returns the directory of the cluster's CA.
-pub(in crate::actions) fn ca(cluster: &str) -> String {
-    format!("{}/ca", certificates(cluster))
-}
-
-/// The paths of the TLS files with which a client on a member's host connects to that member.
-pub(in crate::actions) struct ClientFiles {
-    /// The bundle of trusted CAs.
-    pub(in crate::actions) ca: String,
-    /// The member's server certificate, which is also valid as a client certificate.
-    pub(in crate::actions) certificate: String,
-    /// The key of that certificate.
-    pub(in crate::actions) key: String,
-}
-
-/// Returns the TLS files for a client on a member's host.
-pub(in crate::actions) fn client_files(cluster: &str) -> ClientFiles {
-    let file = |name: &str, end| format!("{}/{name}.{end}", certificates(cluster));
-    let leaf = super::run_config::SERVER;
-    ClientFiles { ca: file("ca", "crt"), certificate: file(leaf, "crt"), key: file(leaf, "key") }
 }
 
 /// The names, addresses and paths of one member on its host.

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::EtcdCluster;
 use super::members::ask_through;
 use super::space::database_directory;
+use crate::engine::poll_until;
 
 /// Maximum wait. After it, the learner is about to propose again by itself, or is still receiving a large snapshot.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -80,9 +81,7 @@ async fn is_stalled(
 }
 
 async fn until_serving(host: &Host, client: SocketAddr, credentials: &Credentials) {
-    while ask_through(host, client, credentials).await.is_none() {
-        sleep(POLL).await;
-    }
+    poll_until(POLL, async || ask_through(host, client, credentials).await.is_some()).await;
 }
 
 /// Waits until the cluster has the learner's name, and the learner has passed a health check since. That check is a linearizable read,

@@ -3,7 +3,6 @@
 //! [`EtcdCluster`] implements [`World`] for one run. `observation` collects the facts of each host from its agent. `members` queries the
 //! etcd members through connections that the agents forward. `host_state` holds the journal that each host keeps for the planner.
 
-mod access;
 mod api_servers;
 mod certificates;
 mod check;
@@ -54,29 +53,25 @@ use planner::etcd::{
 };
 use planner::health::Unusable;
 
-pub use self::access::{Access, issue};
 pub use self::certificates::ca_statuses;
 pub(super) use self::check::{check, units};
 use self::consumers::Connector;
 pub use self::consumers::Consumer;
-pub(super) use self::consumers::{Consumers, RecordedClients};
+use self::consumers::RecordedClients;
 pub use self::drift::drift;
 pub use self::health::{
     DataCheck, check_data, health_issues, is_full, query_cluster, query_health,
 };
 pub use self::layout::HostLayout;
-pub(super) use self::layout::{ca, client_files};
 use self::members::Round;
 pub use self::observation::HostObservation;
 pub use self::preflight::{network_needs, preflight};
 pub use self::restore::{ConnectFn, Restore, RestoreRequest, Source};
 pub use self::run_config::{RunConfig, profiles};
 pub use self::status::{MemberReport, Report, Reported, status};
+pub use crate::actions::etcd_client::{Access, KIND, issue};
 use crate::actions::{is_former, seen, split_answers};
 use crate::engine::{Fleet, World};
-
-/// The resource kind in the records on hosts.
-pub const KIND: &str = "etcd_cluster";
 
 /// An etcd cluster during one run: its hosts, its configuration and the latest observations.
 #[derive(Debug)]

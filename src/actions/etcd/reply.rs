@@ -13,8 +13,9 @@ use super::certificates::key_paths;
 use super::host_state::HostState;
 use super::layout::{HostLayout, USER};
 use super::progress::Work;
-use super::run_config::{PEER, SERVER};
+use super::run_config::PEER;
 use super::space::database_directory;
+use crate::actions::etcd_client::SERVER;
 use crate::actions::signing::found_key;
 
 /// Pairs each certificate with its key. Both lists are in the order CA, server, peer.

@@ -12,7 +12,8 @@ use planner::pki::Profile;
 
 use super::EtcdCluster;
 use super::certificates::desired;
-use super::run_config::{PEER, SERVER};
+use super::run_config::PEER;
+use crate::actions::etcd_client::SERVER;
 use crate::actions::is_former;
 use crate::engine::{Fleet, most_severe};
 

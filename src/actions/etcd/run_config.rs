@@ -14,6 +14,7 @@ use planner::pki::{self, CertificateSpec, Profile, ProfileError, Usage};
 use super::layout::HostLayout;
 use crate::actions::OwnedResource;
 use crate::actions::ca_rotation::{CaSet, Rotation};
+use crate::actions::etcd_client::{SERVER, certificates};
 use crate::actions::programs::Programs;
 use crate::actions::record_name;
 use crate::actions::renewal::Renewal;
@@ -45,15 +46,13 @@ pub struct RunConfig {
     pub hosts: Arc<Hosts>,
 }
 
-/// The names of a member's two certificates, used in file names and in messages.
-pub(super) const SERVER: &str = "server";
 pub(super) const PEER: &str = "peer";
 
 impl RunConfig {
     pub(super) fn cas(&self) -> CaSet<'_> {
         CaSet {
             called: &self.called,
-            directory: super::layout::certificates(self.desired.name.as_str()),
+            directory: certificates(self.desired.name.as_str()),
             certificates: &self.certificates,
             etcd: None,
         }

@@ -7,7 +7,7 @@ use host::messages::SaveSnapshotRequest;
 use planner::etcd::{Name, snapshots};
 
 use super::EtcdCluster;
-use super::run_config::SERVER;
+use crate::actions::etcd_client::SERVER;
 
 /// The number of snapshots to keep. Older ones are deleted.
 const KEPT_SNAPSHOTS: u32 = 2;

@@ -10,10 +10,10 @@ use host::messages::FactsReply;
 use planner::etcd::{ClusterName, MemberId};
 
 use super::members::request_error;
-use super::run_config::SERVER;
 use super::{EtcdCluster, HostLayout, RunConfig};
 use crate::actions::agent_service::AgentService;
-use crate::actions::{maintenance, record_name};
+use crate::actions::etcd_client::SERVER;
+use crate::actions::ownership::{MAINTENANCE, record_name};
 use crate::engine::most_severe;
 
 /// The number of times that each member is asked to compact. The first request waits for the compaction. Each request also commits a
@@ -47,7 +47,7 @@ impl RunConfig {
         let desired = &self.desired;
         let settings = desired.defragmentation.clone().map(|policy| Settings {
             policy,
-            locks: vec![record_name(&self.own.claim), maintenance::KIND.to_owned()],
+            locks: vec![record_name(&self.own.claim), MAINTENANCE.to_owned()],
             endpoint: (layout.placement.address, desired.ports.client).into(),
             credentials: [layout.certificate("ca"), layout.certificate(SERVER), layout.key(SERVER)],
             data_dir: layout.data_dir().to_owned(),

@@ -7,11 +7,12 @@ use clients::etcd::health;
 use host::messages::service_request::Action;
 use host::{Host, HostError};
 use planner::etcd::{Name, Version};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::EtcdCluster;
 use super::layout::USER;
 use crate::engine::most_severe;
+use crate::engine::poll_until;
 
 /// Maximum wait for a started member to answer. A starting member asks each peer for the hash of its data, and waits 7 s for each peer
 /// that does not answer (etcd's `ReqTimeout` with an election timeout of 1 s).
@@ -129,17 +130,11 @@ fn batches(keys: &BTreeSet<String>, has_data: impl Fn(&String) -> bool) -> Vec<B
 /// Waits until the health endpoint at `metrics` answers, healthy or not, or until the timeout. From then on the member also answers its
 /// peers.
 async fn until_it_answers(host: &Host, metrics: &str) {
-    let answered = async {
-        loop {
-            if let Ok(stream) = host.forward(metrics).await
-                && health(stream).await.is_some()
-            {
-                return;
-            }
-            sleep(POLL).await;
-        }
+    let answers = async || match host.forward(metrics).await {
+        Ok(stream) => health(stream).await.is_some(),
+        Err(_) => false,
     };
-    let _ = timeout(ANSWER_TIMEOUT, answered).await;
+    let _ = timeout(ANSWER_TIMEOUT, poll_until(POLL, answers)).await;
 }
 
 #[cfg(test)]

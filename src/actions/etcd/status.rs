@@ -10,10 +10,9 @@ use planner::health::Unusable;
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 
-use super::access::{Access, issue};
-use super::layout::certificates;
 use super::members::{Answer, ask};
-use super::run_config::{PEER, SERVER};
+use super::run_config::PEER;
+use crate::actions::etcd_client::{Access, SERVER, certificates, issue};
 use crate::actions::health::first_expiry;
 use crate::engine::{Fleet, chain, unusable};
 

@@ -14,7 +14,6 @@ use std::time::SystemTime;
 use futures_util::future::join_all;
 use host::{Host, HostError};
 use planner::health::{Expiring, Expiry, Health};
-use planner::name::ClusterName;
 use planner::pki::Certificate;
 use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
@@ -23,50 +22,10 @@ use tokio::time::{Instant, timeout_at};
 pub(super) use self::network::{Links, reach};
 pub use self::repair::Repairs;
 pub(super) use self::services::{Checked, Services, retry_until, service};
+use super::is_former;
 use super::ownership::called;
-use super::{backup, control_plane, etcd, is_former, load_balancer, node_pool};
-use crate::engine::record::Record;
+use crate::engine::record::{Record, view};
 use crate::engine::{Fleet, unusable};
-
-/// A resource that runs services on hosts.
-#[derive(Clone, Debug)]
-pub enum Layer {
-    /// An etcd cluster.
-    Etcd(etcd::Access),
-    /// A control plane.
-    ControlPlane(control_plane::Access),
-    /// A load balancer, by its name.
-    LoadBalancer(ClusterName),
-    /// A backup, by the name from [`backup::RunConfig::called`].
-    Backup(String),
-    /// A node pool, by its name.
-    NodePool(String),
-}
-
-impl Layer {
-    /// Checks all services on all hosts. A host that has not finished at `by` is reported as unchecked.
-    pub async fn check(&self, fleet: &Fleet, by: Instant) -> Health {
-        // The futures are large, and only one of them is needed.
-        match self {
-            Self::Etcd(access) => Box::pin(etcd::check(fleet, access, by)).await,
-            Self::ControlPlane(access) => Box::pin(control_plane::check(fleet, access, by)).await,
-            Self::LoadBalancer(name) => Box::pin(load_balancer::check(fleet, name, by)).await,
-            Self::Backup(title) => Box::pin(backup::check(fleet, title, by)).await,
-            Self::NodePool(name) => Box::pin(node_pool::check(fleet, name, by)).await,
-        }
-    }
-
-    /// Lists every unit that a host of the resource may have.
-    pub fn units(&self) -> Vec<String> {
-        match self {
-            Self::Etcd(access) => etcd::units(&access.name).into(),
-            Self::ControlPlane(access) => control_plane::units(&access.name).into(),
-            Self::LoadBalancer(name) => load_balancer::units(name),
-            Self::Backup(title) => vec![backup::unit(title)],
-            Self::NodePool(_) => node_pool::UNITS.map(str::to_owned).into(),
-        }
-    }
-}
 
 /// Runs `check` on all current hosts of a resource at once, each with the configuration from its record.
 ///
@@ -78,9 +37,10 @@ pub(super) async fn check_hosts<Applied, T, F, A>(
     check: F,
 ) -> (BTreeMap<String, T>, Health)
 where
-    Applied: DeserializeOwned,
-    F: Fn(String, Host, Applied) -> A,
-    A: Future<Output = Result<T, HostError>>,
+    Applied: DeserializeOwned + Send,
+    T: Send,
+    F: Fn(String, Host, Applied) -> A + Sync,
+    A: Future<Output = Result<T, HostError>> + Send,
 {
     let (record, check) = (&called(kind, name), &check);
     let check_host = async |key: String| {
@@ -110,7 +70,7 @@ where
 async fn applied<T: DeserializeOwned>(host: &Host, record: &str) -> Result<Option<T>, HostError> {
     let records = host.records(&[record]).await?;
     let record = records.first().and_then(|it| Record::parse(it.format, &it.content).ok());
-    Ok(record.and_then(|it| serde_json::from_value(it.applied.into()).ok()))
+    Ok(record.and_then(|it| view(&it.applied)))
 }
 
 /// Marks all hosts as unchecked, for a check that could inspect the processes but had no client certificate to query the servers.

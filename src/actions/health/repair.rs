@@ -9,7 +9,7 @@ use planner::Next;
 use planner::health::Service;
 use planner::health::repair::{Step, Unit, next};
 
-use super::{Layer, service};
+use super::service;
 use crate::actions::{Recorded, is_former, record_name, seen};
 use crate::engine::record::Claim;
 use crate::engine::{Fleet, World};
@@ -23,9 +23,9 @@ pub struct Repairs<'a> {
 }
 
 impl<'a> Repairs<'a> {
-    /// Creates the repairs without contacting any host.
-    pub fn new(fleet: &'a mut Fleet, claim: &'a Claim, layer: &Layer) -> Self {
-        Self { fleet, claim, units: layer.units() }
+    /// Creates the repairs of these units without contacting any host.
+    pub fn new(fleet: &'a mut Fleet, claim: &'a Claim, units: Vec<String>) -> Self {
+        Self { fleet, claim, units }
     }
 }
 

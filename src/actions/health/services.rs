@@ -8,7 +8,8 @@ use host::{Facts, Host, HostError};
 use planner::health::{Activity, Fault, Problem, Service, Verdict};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::actions::node_pool::RUNTIME;
+use crate::actions::services::RUNTIME;
+use crate::engine::poll;
 
 /// The interval between two polls of a unit, and between two attempts of a probe.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -160,14 +161,7 @@ where
     F: Fn() -> A,
     A: Future<Output = T>,
 {
-    let began = Instant::now();
-    loop {
-        let result = observe().await;
-        if is_good(&result) || PATIENCE <= began.elapsed() {
-            return result;
-        }
-        sleep(PAUSE).await;
-    }
+    poll(PATIENCE, PAUSE, observe, is_good).await
 }
 
 /// Repeats a probe until it succeeds. It ends after `ANSWER_LIMIT` at the latest, with the last fault that the probe returned.

@@ -10,27 +10,14 @@ use host::{Host, HostError};
 use planner::health::{Activity, Fault, Health, Problem};
 use planner::load_balancer::{Engine, Files, fault, proxy_units};
 use planner::name::ClusterName;
-use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
+use super::applied::Applied;
 use super::layout::{engine_units, hook_unit, keepalived_unit};
 use super::proxy_status::answer;
 use super::{KIND, LOG_LINES, peers};
 use crate::actions::health::{Services, check_hosts, retry_until};
 use crate::engine::Fleet;
-
-/// The attributes of the load balancer that the check needs.
-#[derive(Deserialize)]
-struct Applied {
-    engine: Option<String>,
-    virtual_ip: Option<VirtualIp>,
-}
-
-#[derive(Deserialize)]
-struct VirtualIp {
-    /// The address with its prefix length.
-    address: String,
-}
 
 /// The results of one host.
 struct Node {
@@ -93,16 +80,12 @@ async fn check_node(
 ) -> Result<Node, HostError> {
     let request = FactsRequest { units: units(name), ..FactsRequest::default() };
     let services = Services::read(key, host, request).await?;
-    let recorded = match applied.engine.as_deref() {
-        Some("nginx") => Engine::Nginx,
-        _ => Engine::Haproxy,
-    };
+    let recorded = applied.engine();
     // During a change of engine the record is written last, so it may still name the old engine.
     let runs = |it| services.state(&engine_units(it, name)[0]).activity == Activity::Running;
     let engine = if runs(recorded.other()) { recorded.other() } else { recorded };
     let [proxy_unit, monitor_unit] = proxy_units(engine, name).map(|it| format!("{it}.service"));
-    let virtual_ip = applied.virtual_ip.as_ref();
-    let virtual_ip = virtual_ip.and_then(|it| it.address.split('/').next()?.parse().ok());
+    let virtual_ip = applied.virtual_ip();
     let keepalived = keepalived_unit(name);
 
     let ask = async || Some(answer(host, engine, &Files::new(name, "", false).ok()?).await?.0);

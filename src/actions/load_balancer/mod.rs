@@ -4,6 +4,7 @@
 //! `observation`). The running configuration is always taken from the process, never from a memory of what was started.
 #![expect(clippy::disallowed_methods, reason = "waits for processes by the clock")]
 
+mod applied;
 mod backends;
 mod check;
 mod conflicts;

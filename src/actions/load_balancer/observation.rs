@@ -7,16 +7,17 @@ use clients::haproxy::Status;
 use formats::balancer::Peers;
 use host::messages::{self, FactsRequest, file};
 use host::{File, Host, HostError};
+use planner::health::{About, Finding};
 use planner::host::{MachineId, Owner};
 use planner::load_balancer::{Backend, Facts, FileState, Keepalived, Process, Reason, Running};
 use sha256::Sha256;
 
+use super::applied::Applied;
 use super::host_facts::{HostFacts, State, request, versions};
 use super::layout::{HostLayout, NEEDRESTART, Wanted};
 use super::peers;
 use super::proxy_status::answer;
 use super::run_config::RunConfig;
-use super::status::applied_address;
 use crate::actions::{Marker, Recorded, Running as Service, SeenHost, record_name, stamp_path};
 
 /// The observed state of a node that answered every request.
@@ -80,24 +81,32 @@ impl HostObservation {
     }
 
     /// Describes each difference on this host that an apply would repair.
-    pub fn drift(&self, layout: &HostLayout) -> Vec<String> {
+    pub fn drift(&self, layout: &HostLayout) -> Vec<Finding> {
         let (key, facts) = (&layout.key, &self.facts);
         if !facts.is_ours() {
-            return vec![format!("{key}: the host has no record of the load balancer")];
+            return vec![
+                Finding::on(key, "the host has no record of the load balancer")
+                    .about(About::NoRecord),
+            ];
         }
-        let mut found: Vec<_> = self.edited.iter().map(|it| format!("{key}: {it}")).collect();
+        let mut found: Vec<_> = self.edited.iter().map(|it| Finding::on(key, it)).collect();
         let units = (layout.proxy_unit(), layout.keepalived_unit());
         match &facts.proxy {
             // The health check reports these.
             Process::Absent | Process::Stopped | Process::Starting | Process::Stuck => {}
             Process::Running(_) if self.is_checker_stopped => {}
             Process::Running(running) if found.is_empty() && !running.matches_spec => {
-                found.push(format!("{key}: {} is running an outdated configuration", units.0));
+                found.push(Finding::on(
+                    key,
+                    format!("{} is running an outdated configuration", units.0),
+                ));
             }
             Process::Running(running) => {
                 let drained = running.backends.iter().filter(|(_, it)| it.is_drained);
                 found.extend(
-                    drained.map(|(it, _)| format!("{key}: backend {it} was drained manually")),
+                    drained.map(|(it, _)| {
+                        Finding::on(key, format!("backend {it} was drained manually"))
+                    }),
                 );
             }
         }
@@ -110,9 +119,9 @@ impl HostObservation {
             }
             _ => None,
         };
-        found.extend(keepalived.map(|it| format!("{key}: {} {it}", units.1)));
+        found.extend(keepalived.map(|it| Finding::on(key, format!("{} {it}", units.1))));
         if !matches!(facts.owner, Owner::Ours { is_current: true }) {
-            found.push(format!("{key}: the provider's record on the host is outdated"));
+            found.push(Finding::on(key, "the provider's record on the host is outdated"));
         }
         found
     }
@@ -204,7 +213,8 @@ pub(super) async fn observe(
             proxy,
             predecessor,
             keepalived,
-            holds: holds || manages_previous_address && applied_address(&recorded).is_some_and(has),
+            holds: holds
+                || manages_previous_address && Applied::of(&recorded).virtual_ip().is_some_and(has),
         },
         holds,
         marker: Marker::of(&records, &run_config.own.claim),

@@ -1,17 +1,16 @@
 //! Installation, start, reload and replacement of an engine's processes.
-#![expect(clippy::disallowed_methods, reason = "waits for processes by the clock")]
 
 use std::time::Duration;
 
 use host::messages::service_request::Action;
 use host::{File, HostError, Locked};
 use planner::load_balancer::{Engine, FileState, Process, Running};
-use tokio::time::{Instant, sleep};
 
 use super::observation::ask;
 use super::perform::LockedNode;
 use super::proxy_status::answer;
 use crate::actions::{remove_service, stamp_path};
+use crate::engine::poll;
 
 /// The time to wait for a proxy to become ready. It normally takes under a second, but a backend check can delay the first response.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(8);
@@ -50,18 +49,14 @@ pub(super) async fn act(it: &LockedNode, engine: Engine, action: Action) -> Resu
     {
         record_open_files(it).await?;
     }
-    let until = Instant::now() + STARTUP_TIMEOUT;
-    while Instant::now() < until {
-        let is_ready = if is_specified {
+    let is_ready = async || {
+        if is_specified {
             runs_spec(it).await
         } else {
             answer(&it.host, engine, it.layout.files()).await.is_some()
-        };
-        if is_ready {
-            return Ok(());
         }
-        sleep(POLL_INTERVAL).await;
-    }
+    };
+    poll(STARTUP_TIMEOUT, POLL_INTERVAL, is_ready, |it| *it).await;
     Ok(())
 }
 

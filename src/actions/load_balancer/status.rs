@@ -7,11 +7,12 @@ use std::time::Duration;
 use host::messages::FactsRequest;
 use host::{Host, HostError};
 use planner::health::Unusable;
-use planner::load_balancer::{Engine, Files};
+use planner::load_balancer::Files;
 use planner::name::ClusterName;
 use tokio::time::timeout;
 
 use super::KIND;
+use super::applied::Applied;
 use super::proxy_status::answer;
 use crate::actions::{Recorded, record_name};
 use crate::engine::record::Claim;
@@ -95,10 +96,8 @@ async fn read_status(
     })?;
     let owner = Recorded::of(&records, claim);
     let has = |it: IpAddr| facts.addresses.iter().any(|own| own.address == it.to_string());
-    let holds = applied_address(&owner).is_some_and(has);
-    let applied = owner.record().map(|it| &it.applied);
-    let is_nginx = applied.and_then(|it| it.get("engine")).is_some_and(|it| it == "nginx");
-    let engine = if is_nginx { Engine::Nginx } else { Engine::Haproxy };
+    let applied = Applied::of(&owner);
+    let (holds, engine) = (applied.virtual_ip().is_some_and(has), applied.engine());
     let status = match Files::new(name, "", false) {
         Ok(files) => match answer(host, engine, &files).await {
             // A change of engine may be in progress.
@@ -109,10 +108,4 @@ async fn read_status(
     };
     let status = status.map(|it| it.0);
     Ok(Reported { holds, status })
-}
-
-/// Returns the virtual IP of the last apply, according to a host's record.
-pub(super) fn applied_address(owner: &Recorded) -> Option<IpAddr> {
-    let virtual_ip = owner.record()?.applied.get("virtual_ip")?;
-    virtual_ip.get("address")?.as_str()?.split('/').next()?.parse().ok()
 }

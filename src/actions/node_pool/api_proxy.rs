@@ -11,20 +11,19 @@ use host::messages::service_request::Action;
 use host::{File, Host, HostError, Locked};
 use planner::node_pool::api_proxy::{UNIT, address, program, service, settings};
 use planner::node_pool::{ClusterSettings, Files, HostSettings, paths};
-use tokio::time::sleep;
 
 use super::RunConfig;
 use super::observation::{exists, is_written};
 use crate::actions::{Running, remove_service};
-use crate::engine::chain;
+use crate::engine::{chain, poll};
 
 const UNIT_PATH: &str = "/etc/systemd/system/kube-api-proxy.service";
 
 /// The paths of the proxy's unit and settings.
 pub(super) const PATHS: [&str; 2] = [UNIT_PATH, paths::API_PROXY];
 
-/// The number of attempts to reach an API server through a proxy that has just started, and the pause between them.
-const ATTEMPTS: usize = 25;
+/// The time in which a proxy that has just started must reach an API server, and the pause between two attempts.
+const START_LIMIT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The observed and the desired state of a node's proxy.
@@ -142,13 +141,7 @@ async fn try_handshake(host: &Host, wanted: &Wanted) -> Result<(), String> {
         let stream = host.forward(&at.to_string()).await.map_err(|it| chain(&it))?;
         Api::open(stream, at.ip(), &credentials).await.map(drop).map_err(|it| chain(&it))
     };
-    for _ in 1..ATTEMPTS {
-        if attempt().await.is_ok() {
-            return Ok(());
-        }
-        sleep(PAUSE).await;
-    }
-    attempt().await
+    poll(START_LIMIT, PAUSE, attempt, Result::is_ok).await
 }
 
 pub(super) async fn remove(host: &Locked) -> Result<(), HostError> {

@@ -22,6 +22,7 @@ use std::time::Duration;
 use host::HostError;
 use planner::Next;
 use planner::artifacts::Digest;
+use planner::health::Finding;
 use planner::health::{CommonCause, Unusable};
 use planner::name::Name;
 pub use planner::node_pool::eviction::DrainPolicy;
@@ -43,12 +44,12 @@ pub use self::sandbox::missing_image_warning;
 use super::control_plane::Session;
 use super::programs::Programs;
 use super::{OwnedResource, is_former, seen, split_answers};
+use crate::actions::services::RUNTIME;
 use crate::engine::{Fleet, Run, World};
 
 /// Kind of this resource in host records.
 pub const KIND: &str = "node_pool";
 const KUBELET: &str = "kubelet.service";
-pub(super) const RUNTIME: &str = "containerd.service";
 pub(super) const UNITS: [&str; 3] = [RUNTIME, KUBELET, planner::node_pool::api_proxy::UNIT];
 
 /// Maximum time for a kubelet to become ready, including the time to pull the images of a network add-on.
@@ -269,8 +270,8 @@ pub struct Report {
     pub observations: BTreeMap<String, HostObservation>,
     /// The error of each host that did not answer, followed by the status of its Node object.
     pub unreachable: BTreeMap<String, Unusable>,
-    /// A message for each difference that an apply would repair.
-    pub drift: Vec<String>,
+    /// The differences that an apply would repair.
+    pub drift: Vec<Finding>,
     /// The reason why a node is not serving, by node name. Nodes that have drift are left out.
     pub troubles: BTreeMap<String, String>,
 }
@@ -299,14 +300,16 @@ pub async fn read(
     let nodes = cluster.facts(config, layouts, &observations).nodes;
     let (mut drift, mut troubles) = (Vec::new(), BTreeMap::new());
     for (key, observation) in &observations {
-        match (observation.drift(nodes.get(&layouts[key].name)), &observation.trouble) {
-            (Some(difference), _) => drift.push(format!("{key}: {difference}")),
+        match (observation.drift(key, nodes.get(&layouts[key].name)), &observation.trouble) {
+            (Some(difference), _) => drift.push(difference),
             (None, Some(trouble)) => drop(troubles.insert(key.clone(), trouble.clone())),
             (None, None) => {}
         }
     }
-    let objects =
-        cluster.changes.iter().map(|it| format!("{} is missing or outdated", it.0.title()));
+    let objects = cluster
+        .changes
+        .iter()
+        .map(|it| Finding::new(format!("{} is missing or outdated", it.0.title())));
     drift.extend(objects);
     Ok(Report { observations, unreachable, drift, troubles })
 }

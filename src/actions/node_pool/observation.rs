@@ -2,6 +2,7 @@
 
 use host::messages::{FactsReply, FactsRequest, file};
 use host::{File, Host, HostError};
+use planner::health::{About, Finding};
 use planner::host::{MachineId, Owner};
 use planner::node_pool::api_proxy::UNIT as API_PROXY;
 use planner::node_pool::node::Node;
@@ -44,10 +45,14 @@ pub struct HostObservation {
 
 impl HostObservation {
     /// Returns the first difference between the node and its configuration.
-    pub(super) fn drift(&self, node: Option<&NodeFacts>) -> Option<&str> {
+    pub(super) fn drift(&self, key: &str, node: Option<&NodeFacts>) -> Option<Finding> {
         let facts = &self.facts;
+        if !facts.owner.is_us() {
+            return Some(
+                Finding::on(key, "the host has no record of the pool").about(About::NoRecord),
+            );
+        }
         let all = [
-            (!facts.owner.is_us(), "the host has no record of the pool"),
             (
                 !facts.is_installed,
                 "packages or binaries are missing, or do not match `artifacts.checksums`",
@@ -79,7 +84,7 @@ impl HostObservation {
                 "the pool's record on the host is out of date",
             ),
         ];
-        all.into_iter().find_map(|(applies, text)| applies.then_some(text))
+        all.into_iter().find(|it| it.0).map(|it| Finding::on(key, it.1))
     }
 }
 

@@ -12,7 +12,7 @@ use planner::log::may_hold_secret;
 use planner::node_pool::software::KNOWN_PACKAGES;
 use tokio::time::{Instant, timeout};
 
-use crate::actions::health::Layer;
+use crate::actions::layer::Layer;
 use crate::actions::{control_plane, etcd, load_balancer};
 use crate::engine::{Failures, Fleet, chain};
 use crate::provider::Client;

@@ -160,8 +160,8 @@ impl Fleet {
         needs: F,
     ) -> Result<(), Stopped>
     where
-        F: Fn(String, Locked) -> A,
-        A: Future<Output = Result<Needs, HostError>>,
+        F: Fn(String, Locked) -> A + Sync,
+        A: Future<Output = Result<Needs, HostError>> + Send,
     {
         let needs = &needs;
         let asked = self.some(keys, async |key, host| {

@@ -52,9 +52,9 @@ pub(super) fn complete(model: &mut ControlPlaneModel) {
 
 /// Lists the current nodes in `cluster` if too few of them are listed, or if a node has a problem. Otherwise leaves the list as it is,
 /// because each change shows up in the outputs of a plan.
-pub(super) fn refresh(state: &mut ControlPlaneModel, has_unreachable: bool) {
+pub(super) fn refresh(state: &mut ControlPlaneModel, has_problem: bool) {
     let is_short = listed_nodes(&state.cluster, state) < ENOUGH.min(nodes(state).count());
-    if is_short || has_unreachable || !state.drift.or_default().is_empty() {
+    if is_short || has_problem {
         state.cluster = with_hosts(state, hosts(state).collect());
     }
 }

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod ca_rotation;
+mod earlier_states;
 mod foreign;
 mod instances;
 mod issuers;

@@ -23,13 +23,14 @@ use crate::actions::ca_rotation::converge_with_rotation;
 use crate::actions::control_plane::{
     ControlPlane as World, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs,
 };
-use crate::actions::health::Layer;
-use crate::engine::{ApprovedChanges, Fleet, Stopped};
+use crate::actions::layer::Layer;
+use crate::engine::{Fleet, Stopped};
 use crate::provider::{Client, Unresolved};
 use crate::shared::ca_settings::Known;
 use crate::shared::certificates::certificate_spec;
 use crate::shared::fleet::{HostSet, RunInputs, combined_warning};
 use crate::shared::health::Refreshed;
+use crate::shared::host_resource::CommonPrivate;
 use crate::shared::host_resource::instances::{lost_hosts, replaces_etcd_machine};
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
@@ -76,6 +77,10 @@ impl HostResource for ControlPlane {
 
     fn drift(model: &mut ControlPlaneModel) -> &mut Value<Vec<String>> {
         &mut model.drift
+    }
+
+    fn common(private: &mut PrivateState) -> &mut CommonPrivate {
+        &mut private.common
     }
 
     fn with_recorded(from: &ControlPlaneModel, mut of: ControlPlaneModel) -> ControlPlaneModel {
@@ -125,8 +130,9 @@ impl HostResource for ControlPlane {
         recovery::plan_cas(planned, is_lost);
         let recovers = (prior.is_none() || is_lost) && !planned.recover_from.is_null();
         let known = if recovers { Known::Recovered } else { Known::Observed(&change.private.cas) };
-        let mut cas = planned.plan_cas(prior, known);
-        recovery::plan_bundle(prior, planned, is_lost || cas.changes_keys);
+        let findings = &change.private.common.findings;
+        let mut cas = planned.plan_cas(prior, findings, known);
+        recovery::plan_bundle(prior, planned, is_lost || cas.changes_keys, findings);
         complete(planned);
         super::cluster::plan(prior, planned, is_lost);
         let mut found = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
@@ -151,7 +157,8 @@ impl HostResource for ControlPlane {
         change.private.departing = postponement::departing(prior, planned);
         let desired = match spec::desired(planned) {
             None => {
-                change.private.approved = approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
+                change.private.common.approved =
+                    approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
                 let early = step_plan::early(prior, planned).map(Refusal::Version);
                 found.extend(early.iter().map(spec::explain));
                 return found;
@@ -177,8 +184,8 @@ impl HostResource for ControlPlane {
             ));
             found.extend(recovery::no_recipients(&desired));
         }
-        change.private.approved = step_plan.approved;
-        cas.approve(&mut change.private.approved);
+        change.private.common.approved = step_plan.approved;
+        cas.approve(&mut change.private.common.approved);
         change.steps =
             step_plan::describe(prior, planned, &desired, &step_plan.observed, &step_plan.steps);
         let end = postponement::after(&desired, &step_plan.observed, &step_plan.steps);
@@ -189,7 +196,7 @@ impl HostResource for ControlPlane {
         }
         match left {
             Some(left) => found.push(postponement::warning(&left)),
-            None => change.steps.extend(step_plan::retired_cas(prior, planned)),
+            None => change.steps.extend(step_plan::retired_cas(prior, planned, &change.private)),
         }
         found
     }
@@ -235,7 +242,7 @@ impl HostResource for ControlPlane {
         let begun = private.begun.parts::<NodeModel>();
         let HostSet { layouts, targets, locations } = HostSet::out(
             client,
-            &private.host_key_pins,
+            &private.common.host_key_pins,
             &Path::root("nodes"),
             all.flat_map(nodes).chain(&begun).map(|(key, it)| (key, &it.host, &it.address)),
             |name| desired.nodes.contains_key(name),
@@ -305,14 +312,6 @@ impl HostResource for ControlPlane {
 
     fn cluster_hosts(inputs: &InputsOf<Self>) -> Option<Vec<Target>> {
         Some(inputs.targets.values().cloned().chain(inputs.extra.targets()).collect())
-    }
-
-    fn approved(
-        private: &PrivateState,
-        _: Option<&ControlPlaneModel>,
-        _: &ControlPlaneModel,
-    ) -> ApprovedChanges {
-        private.approved.clone()
     }
 
     async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use planner::control_plane::{AuditPolicy, CaKind, Domain, Endpoint, Issuer, Prefix, Version};
+use planner::health::Findings;
 use planner::name::{ClusterName, Name};
 use planner::pki::rotation::MAIN;
 use tfplugin::diagnostics::Diagnostic;
@@ -320,10 +321,10 @@ impl ControlPlaneModel {
     pub(super) fn plan_cas(
         &mut self,
         prior: Option<&Self>,
+        findings: &Findings,
         known: ca_settings::Known<'_>,
     ) -> ca_settings::CaPlan {
-        let prior = prior.map(|it| (it.cas(), it.drift.or_default()));
-        let plan = self.cas().plan(prior.as_ref().map(|it| (&it.0, &it.1[..])), known);
+        let plan = self.cas().plan(prior.map(Self::cas).as_ref().zip(Some(findings)), known);
         if plan.changes_outputs {
             self.ca_certificate = Value::Unknown;
         }

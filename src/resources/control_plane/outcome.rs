@@ -43,7 +43,7 @@ pub(super) fn private_state(
     mut private: PrivateState,
     states: &[&ControlPlaneModel],
 ) -> PrivateState {
-    private.host_key_pins.take(&run_result.locations, &run_result.shown);
+    private.common.host_key_pins.take(&run_result.locations, &run_result.shown);
     remember(&mut private, &run_result.observations, &run_result.locations);
     let parts = states.iter().map(|it| applied(*it).remove("nodes").unwrap_or_default());
     private.begun.after(
@@ -64,7 +64,7 @@ pub(super) fn private_state(
     let all = || states.iter().flat_map(|it| nodes(it));
     let begun = private.begun.parts::<NodeModel>();
     let hosts = all().chain(&begun).filter_map(|(_, it)| it.host.known());
-    private.host_key_pins.retain(hosts);
+    private.common.host_key_pins.retain(hosts);
     // Keep the entry of a node's former host until a run has completed.
     let is_over = run_result.stopped.is_none();
     let had = |key: &str, it: &str| name(key).is_some_and(|key| former_key(&key) == it);

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use planner::control_plane::{
     Component, Desired, Node, Observed, Postponed, Settings, Step, next, postponed, predict,
 };
+use planner::health::Finding;
 use planner::host::MachineId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
@@ -54,13 +55,11 @@ impl Remaining {
         self.restarts.retain(|_, it| !it.is_empty());
     }
 
-    /// Rewords the drift line of an unfinished host if it is a node whose removal was postponed.
-    pub(super) fn explain(&self, line: String) -> String {
-        match line.split_once(": ").filter(|it| self.removals.contains(it.0)) {
-            Some((key, _)) => {
-                format!("{key}: the last apply has postponed the removal of this node")
-            }
-            None => line,
+    /// Rewords the finding about an unfinished host if it is a node whose removal was postponed.
+    pub(super) fn explain(&self, finding: Finding) -> Finding {
+        match finding.host.as_ref().filter(|it| self.removals.contains(*it)) {
+            Some(key) => Finding::on(key, "the last apply has postponed the removal of this node"),
+            None => finding,
         }
     }
 

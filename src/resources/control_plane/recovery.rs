@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use formats::recovery::{Identity, OpenError, open};
 use planner::control_plane::{Desired, Encryption, Node, Refusal, StoredBundle};
+use planner::health::{About, Findings};
 use planner::name::Name;
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
@@ -12,9 +13,7 @@ use tfplugin::value::Value;
 use super::model::{ControlPlaneModel, nodes};
 use super::rotations::generations;
 use super::{ControlPlane, PrivateState, migration, spec};
-use crate::actions::control_plane::{
-    HostObservation, LastApplied, Recovery, RecoveryError, is_bundle_drift,
-};
+use crate::actions::control_plane::{HostObservation, LastApplied, Recovery, RecoveryError};
 use crate::provider::{Client, Unknown, Unresolved};
 use crate::shared::host_resource::instances::gone_machines;
 
@@ -51,17 +50,14 @@ fn recipients(model: &ControlPlaneModel) -> BTreeSet<String> {
     model.recovery_recipients.known().into_iter().flatten().cloned().collect()
 }
 
-/// Returns true if the last refresh found a reason to seal the bundle again.
-pub(super) fn is_outdated(state: &ControlPlaneModel) -> bool {
-    state.drift.known().into_iter().flatten().any(|it| is_bundle_drift(it))
-}
-
 /// Plans `recovery_bundle`. Each sealing gives a different ciphertext, so the value is kept unless the keys or recipients change.
 pub(super) fn plan_bundle(
     prior: Option<&ControlPlaneModel>,
     planned: &mut ControlPlaneModel,
-    is_lost: bool,
+    changes_keys: bool,
+    findings: &Findings,
 ) {
+    let is_outdated = changes_keys || findings.may_have(About::Bundle);
     let inputs = |model: &ControlPlaneModel| {
         let has_previous = generations(model).is_some_and(|it| 1 < it.service_account_key);
         let trusts =
@@ -70,7 +66,7 @@ pub(super) fn plan_bundle(
         (recipients(model), generations(model), model.encryption_at_rest.clone(), retires)
     };
     let wanted = recipients(planned);
-    let before = prior.filter(|it| !is_lost && !is_outdated(it) && inputs(it) == inputs(planned));
+    let before = prior.filter(|it| !is_outdated && inputs(it) == inputs(planned));
     planned.recovery_bundle = match before.map(|it| &it.recovery_bundle) {
         _ if planned.recovery_recipients.is_unknown() => Value::Unknown,
         _ if wanted.is_empty() => Value::Null,

@@ -1,7 +1,5 @@
 //! The refresh of a control plane: its files, its keys and the binding of its administrators.
 
-use tfplugin::value::Value;
-
 use super::model::ControlPlaneModel;
 use super::{ControlPlane, PrivateState, authentication, cluster, imported, recovery, remember};
 use crate::actions::control_plane::{Access, binding_drift, drift, observe_all, retired_ca_drift};
@@ -41,9 +39,9 @@ pub(super) async fn refresh(
     private.remaining.refresh(&run_config.desired, &observations);
     let left = left.into_iter().map(|it| private.remaining.explain(it));
     let found = left.chain(drift(&run_config, &layouts, &observations));
-    state.drift = Value::Known(found.chain(binding).chain(retired).collect());
+    let drift: Vec<_> = found.chain(binding).chain(retired).collect();
     recovery::read_bundle(state, &observations, unchecked.is_empty());
     imported::learn(state, &observations);
-    cluster::refresh(state, !unchecked.is_empty());
-    Refreshed { warnings, unchecked, ..Refreshed::default() }
+    cluster::refresh(state, !unchecked.is_empty() || !drift.is_empty());
+    Refreshed { drift, warnings, unchecked, ..Refreshed::default() }
 }

@@ -8,6 +8,7 @@ use planner::control_plane::{
     Refusal, Rewrite, Rotation, Route, Settings, Step, StoredBundle, Version, VersionError,
     changed_settings, describe_steps, is_sufficient, next, predict, read_at_start, renders_same,
 };
+use planner::health::About;
 use planner::host::{Certificates, MachineId, Owner, Unit};
 use planner::name::Name;
 use tfplugin::value::Value;
@@ -15,9 +16,7 @@ use tfplugin::value::Value;
 use super::model::{ControlPlaneModel, NodeModel, name, nodes};
 use super::spec::desired as specified;
 use super::{ControlPlane, PrivateState, postponement};
-use crate::actions::control_plane::{
-    RETIRED_CA_DRIFT, RemoveRetiredCas, is_binding_drift, with_generation,
-};
+use crate::actions::control_plane::{RemoveRetiredCas, with_generation};
 use crate::engine::{ApprovedChanges, steps_of};
 use crate::shared::host_resource::instances::old_machines;
 use crate::shared::host_resource::{PlannedSteps, possibly_replaced_hosts};
@@ -97,6 +96,7 @@ fn is_etcd_ca_changed(prior: Option<&ControlPlaneModel>, planned: &ControlPlaneM
 pub(super) fn retired_cas(
     prior: Option<&ControlPlaneModel>,
     planned: &ControlPlaneModel,
+    private: &PrivateState,
 ) -> Option<String> {
     let prior = prior?;
     let cas = prior.cas();
@@ -104,7 +104,7 @@ pub(super) fn retired_cas(
     let drops_previous = |it: &ControlPlaneModel| it.trust_previous_ca == Value::Known(false);
     let ends = drops_previous(planned) && !drops_previous(prior);
     let is_restored = prior.etcd.or_default().generation != planned.etcd.or_default().generation;
-    let was_found = prior.drift.or_default().iter().any(|it| it == RETIRED_CA_DRIFT);
+    let was_found = private.common.findings.has(About::RetiredCa);
     (was_found || has_rotated && (ends || is_restored)).then(|| RemoveRetiredCas.to_string())
 }
 
@@ -191,7 +191,7 @@ fn observed(
                 facts.certificates = Certificates::OtherNames;
             }
             facts.bundle = match prior.map(|it| &it.recovery_bundle) {
-                Some(Value::Known(_)) if prior.is_some_and(super::recovery::is_outdated) => {
+                Some(Value::Known(_)) if private.common.findings.may_have(About::Bundle) => {
                     StoredBundle::Stale
                 }
                 Some(Value::Known(_)) if before.recipients == desired.recipients => {
@@ -235,10 +235,7 @@ fn observed(
         data: if prior.is_some() { Data::Present } else { Data::Absent },
         leaders: prior.map(|_| Leaders { controller_manager: leader(), scheduler: leader() }),
         cutover: None,
-        has_admins: prior.map(|model| {
-            let mut drift = model.drift.known().into_iter().flatten();
-            !drift.any(|it| is_binding_drift(it))
-        }),
+        has_admins: prior.map(|_| !private.common.findings.has(About::Binding)),
         recovery: may_recover.then(|| KeysId(String::new())),
         failed: BTreeMap::new(),
         nodes: wanted,

@@ -1,74 +1,53 @@
-//! Drift messages about missing, overdue and unusable snapshots, and about failed restore drills.
+//! Findings about missing, overdue and unusable snapshots, and about failed restore drills.
 
 use formats::backup::{Failure, Missed, UnixSeconds, is_future};
+use planner::health::{About, Finding};
 
 use super::model::EtcdBackupModel;
 use super::spec;
-use crate::actions::backup::{OTHER_AGENT, Stored};
+use crate::actions::backup::Stored;
 use crate::resources::etcd_snapshots::rfc3339;
 
 const NO_SNAPSHOT: &str = "there is no verified snapshot";
 const MISSED_ONE: &str = "one scheduled snapshot was missed";
 const MISSED_SEVERAL: &str = "two or more scheduled snapshots were missed";
-const UNVERIFIED: &str = "is not a usable snapshot";
-const AWAITING_UPLOAD: &str = "snapshots are waiting for upload to the object store";
-const IN_FUTURE: &str =
-    "is dated in the future, so the clock of that host or of this machine is wrong";
-const DRILL_FAILED: &str = "the restore drill failed at";
 
-/// Returns true if taking a snapshot repairs the drift that this message reports.
-pub(super) fn wants_snapshot(sentence: &str) -> bool {
-    let is_about_snapshots = [NO_SNAPSHOT, MISSED_ONE, MISSED_SEVERAL].contains(&sentence)
-        || sentence.contains(UNVERIFIED)
-        || sentence.contains(AWAITING_UPLOAD)
-        || sentence.ends_with(IN_FUTURE);
-    // The reason for a failed drill can contain the same words.
-    is_about_snapshots && failed_drill(sentence).is_none()
-}
-
-/// Returns the drift message for the failed drill of a host.
-pub(super) fn drill_failure(key: &str, failure: &Failure) -> String {
+/// Returns the finding for the failed drill of a host.
+pub(super) fn drill_failure(key: &str, failure: &Failure) -> Finding {
     let at = rfc3339(failure.at).unwrap_or_else(|| failure.at.to_string());
-    format!("{key}: {DRILL_FAILED} {at}: {}", failure.reason)
+    Finding::on(key, format!("the restore drill failed at {at}: {}", failure.reason))
+        .about(About::Drill)
 }
 
-/// Returns the host that a drift message names, if the message reports a failed drill.
-pub(super) fn failed_drill(sentence: &str) -> Option<&str> {
-    let (key, rest) = sentence.split_once(": ")?;
-    rest.starts_with(DRILL_FAILED).then_some(key)
-}
-
-/// Returns the host that a drift message names, if the message reports an outdated agent.
-pub(super) fn outdated_agent(sentence: &str) -> Option<&str> {
-    sentence.strip_suffix(OTHER_AGENT)?.strip_suffix(": ")
-}
-
-/// Returns the drift messages for the stored snapshots. An unreachable host may have the newest snapshot, so a missing snapshot or a
+/// Returns the findings about the stored snapshots. An unreachable host may have the newest snapshot, so a missing snapshot or a
 /// single missed slot is reported only if all hosts answered.
-pub(super) fn drift(model: &EtcdBackupModel, stored: &Stored, now: UnixSeconds) -> Vec<String> {
+pub(super) fn drift(model: &EtcdBackupModel, stored: &Stored, now: UnixSeconds) -> Vec<Finding> {
     let damaged = |(name, (key, why)): (&String, &(String, String))| {
-        format!("{key}: {name} {UNVERIFIED}: {why}")
+        Finding::on(key, format!("{name} is not a usable snapshot: {why}"))
     };
-    let mut found: Vec<_> = stored.unverified.iter().map(damaged).collect();
-    found.extend(stored.waits.iter().map(|(key, why)| format!("{key}: {AWAITING_UPLOAD}: {why}")));
+    let waiting = |(key, why)| {
+        Finding::on(key, format!("snapshots are waiting for upload to the object store: {why}"))
+    };
     let all_answered = stored.unreachable.is_empty();
-    let schedule = spec::schedule(model).ok();
-    match (stored.newest(), schedule) {
-        (None, _) if all_answered => found.push(NO_SNAPSHOT.to_owned()),
+    let overdue = match (stored.newest(), spec::schedule(model).ok()) {
+        (None, _) => all_answered.then(|| Finding::new(NO_SNAPSHOT)),
         (Some(newest), _) if is_future(newest.covers(), now) => {
-            found.push(format!(
-                "{}: the newest snapshot, {}, {IN_FUTURE}",
-                newest.member, newest.name
-            ));
+            let why =
+                "is dated in the future, so the clock of that host or of this machine is wrong";
+            Some(Finding::on(
+                &newest.member,
+                format!("the newest snapshot, {}, {why}", newest.name),
+            ))
         }
         (Some(newest), Some(schedule)) => match Missed::of(&schedule, newest.covers(), now) {
-            Missed::More => found.push(MISSED_SEVERAL.to_owned()),
-            Missed::One if all_answered => found.push(MISSED_ONE.to_owned()),
-            Missed::One | Missed::None => {}
+            Missed::More => Some(Finding::new(MISSED_SEVERAL)),
+            Missed::One => all_answered.then(|| Finding::new(MISSED_ONE)),
+            Missed::None => None,
         },
-        (None, _) | (Some(_), None) => {}
-    }
-    found
+        (Some(_), None) => None,
+    };
+    let all = stored.unverified.iter().map(damaged).chain(stored.waits.iter().map(waiting));
+    all.chain(overdue).map(|it| it.about(About::Snapshot)).collect()
 }
 
 #[cfg(test)]
@@ -87,8 +66,8 @@ mod tests {
         let unreachable = || BTreeMap::from([("b".to_owned(), "no".into())]);
         let check = |stored: &Stored, now, expected: &[&str]| {
             let found = drift(&model, stored, now);
-            assert_eq!(found, expected);
-            assert!(found.iter().all(|it| wants_snapshot(it)));
+            assert!(found.iter().all(|it| it.about == About::Snapshot));
+            assert_eq!(planner::health::Findings(found).lines(), expected);
         };
         let mut stored = Stored::default();
         check(&stored, 9000, &[NO_SNAPSHOT]);
@@ -107,6 +86,5 @@ mod tests {
         stored.waits.insert("c".to_owned(), "it is gone".to_owned());
         let waits = "c: snapshots are waiting for upload to the object store: it is gone";
         check(&stored, 0, &["c: prod.x.1 is not a usable snapshot: its data is gone", waits]);
-        assert!(!wants_snapshot("a: etcd-backup-prod_x.service does not run"));
     }
 }

@@ -20,8 +20,8 @@ use crate::actions::OwnedResource;
 use crate::actions::backup::{
     Backups, Destination, HostLayout, HostObservation, KIND, RunConfig, observe_all,
 };
-use crate::actions::health::Layer;
-use crate::engine::{ApprovedChanges, Fleet, Stopped, converge, plan_lines};
+use crate::actions::layer::Layer;
+use crate::engine::{Fleet, Stopped, converge, plan_lines};
 use crate::provider::{Client, Unresolved};
 use crate::resources::etcd_snapshots::unreadable_store;
 use crate::shared::etcd_access;
@@ -29,6 +29,7 @@ use crate::shared::fleet::{HostSet, RunInputs};
 use crate::shared::health::Refreshed;
 use crate::shared::host::HostModel;
 use crate::shared::host_key_pins::Locations;
+use crate::shared::host_resource::CommonPrivate;
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
     uncleaned_host_warnings,
@@ -73,6 +74,10 @@ impl HostResource for EtcdBackup {
         &mut model.drift
     }
 
+    fn common(private: &mut PrivateState) -> &mut CommonPrivate {
+        &mut private.common
+    }
+
     fn check_before_apply(
         prior: &EtcdBackupModel,
         planned: &EtcdBackupModel,
@@ -114,12 +119,12 @@ impl HostResource for EtcdBackup {
         let has_unknown = planned.cluster.known().is_none_or(|it| it.hosts.is_unknown())
             || hosts(planned).any(|(_, it)| !is_machine_known(&it.host));
         if has_unknown {
-            change.private.approved = approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
+            change.private.common.approved = approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
             return found;
         }
-        let step_plan = step_plan::step_plan(prior, planned);
+        let step_plan = step_plan::step_plan(prior, planned, &change.private.common.findings);
         found.extend(step_plan.refusal.iter().map(spec::explain));
-        change.private.approved = step_plan.approved;
+        change.private.common.approved = step_plan.approved;
         change.steps = plan_lines(&step_plan.steps);
         found
     }
@@ -147,7 +152,6 @@ impl HostResource for EtcdBackup {
         let failures = observations.iter().filter_map(|(key, it)| Some((key, it.drill_failure()?)));
         found.extend(failures.map(|(key, failure)| drift::drill_failure(key, failure)));
         found.extend(drift::drift(state, &stored, now()));
-        state.drift = Value::Known(found);
         pin_host_keys(private, &observations, &locations);
         let mut warnings = Diagnostics::new();
         if let Destination::Store(store) = &run_config.into {
@@ -158,7 +162,7 @@ impl HostResource for EtcdBackup {
                     .map(|why| unreadable_store(&store.name, &why.cause)),
             );
         }
-        Refreshed { warnings, unchecked: unreachable, ..Refreshed::default() }
+        Refreshed { drift: found, warnings, unchecked: unreachable, ..Refreshed::default() }
     }
 
     fn resolve(
@@ -171,12 +175,12 @@ impl HostResource for EtcdBackup {
         let is_new = prior.is_none() && wanted.id.known().is_none();
         // Without a prior state, compare an existing backup with itself, so that it does not count as new.
         let before = prior.or((!is_new).then_some(wanted));
-        let run_config = spec::run_config(wanted, client, id, before)?;
+        let run_config = spec::run_config(wanted, client, id, before, &private.common.findings)?;
         let map = Path::root("cluster").attribute("hosts");
         let wanted_keys: BTreeSet<_> = hosts(wanted).map(|(key, _)| key.as_str()).collect();
         let HostSet { layouts, targets, locations } = HostSet::out(
             client,
-            &private.host_key_pins,
+            &private.common.host_key_pins,
             &map,
             [Some(wanted), prior].into_iter().flatten().flat_map(members),
             |name| wanted_keys.contains(name.as_str()),
@@ -205,14 +209,6 @@ impl HostResource for EtcdBackup {
         &run_config.own
     }
 
-    fn approved(
-        private: &PrivateState,
-        _: Option<&EtcdBackupModel>,
-        _: &EtcdBackupModel,
-    ) -> ApprovedChanges {
-        private.approved.clone()
-    }
-
     async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
         let Job { run_config, layouts, destroyed, run, .. } = job;
         let (destroyed, lost_hosts) = (destroyed.map(spec::leave), run_config.lost_hosts.clone());
@@ -235,10 +231,10 @@ impl HostResource for EtcdBackup {
         mut private: PrivateState,
         states: &[&EtcdBackupModel],
     ) -> PrivateState {
-        private.host_key_pins.take(&run_result.locations, &run_result.shown);
+        private.common.host_key_pins.take(&run_result.locations, &run_result.shown);
         pin_host_keys(&mut private, &run_result.observations, &run_result.locations);
         let all = states.iter().flat_map(|it| hosts(it)).filter_map(|(_, it)| it.host.known());
-        private.host_key_pins.retain(all);
+        private.common.host_key_pins.retain(all);
         private
     }
 
@@ -301,7 +297,7 @@ pub(super) fn pin_host_keys(
     locations: &Locations,
 ) {
     for (key, observation) in observations {
-        private.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
+        private.common.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use planner::health::{About, Findings};
 use planner::name::{ClusterName, DirPath};
 use tfplugin::model;
 use tfplugin::model::Timeouts;
@@ -155,16 +156,19 @@ fn loses_hosts(before: &EtcdBackupModel, planned: &EtcdBackupModel) -> bool {
 }
 
 /// Returns true if the apply must take a snapshot, regardless of the schedule.
-pub(super) fn needs_snapshot(before: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> bool {
+pub(super) fn needs_snapshot(
+    before: Option<&EtcdBackupModel>,
+    planned: &EtcdBackupModel,
+    findings: &Findings,
+) -> bool {
     before.is_none_or(|before| {
-        let drift = before.drift.known().into_iter().flatten();
         before.triggers != planned.triggers
             || before.directory != planned.directory
             || before.store != planned.store
             || before.encryption != planned.encryption
             || generation(before) != generation(planned)
             || loses_hosts(before, planned)
-            || drift.map(String::as_str).any(super::drift::wants_snapshot)
+            || findings.may_have(About::Snapshot)
     })
 }
 

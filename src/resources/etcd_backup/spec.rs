@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use formats::backup::{Compression, Retention, Schedule, ScheduleError};
 use planner::backup::{Leave, Refusal};
+use planner::health::Findings;
 use planner::load_balancer::Command;
 use planner::name::{Name, OnDestroy};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
@@ -109,6 +110,7 @@ pub(super) fn run_config(
     client: &Client,
     id: &str,
     before: Option<&EtcdBackupModel>,
+    findings: &Findings,
 ) -> Result<RunConfig, Unresolved> {
     let is_new = before.is_none();
     let missing = |name: &str| {
@@ -154,7 +156,7 @@ pub(super) fn run_config(
         own: OwnedResource::new(KIND, &title, id, is_new, applied(model)),
         lost_hosts: lost_hosts(model),
         is_known: !is_new,
-        needs_snapshot: needs_snapshot(before, model),
+        needs_snapshot: needs_snapshot(before, model, findings),
         needs_drill: needs_drill(before, model),
         hosts: std::sync::Arc::clone(&client.hosts),
     })

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use formats::backup::NOT_MOUNTED;
 use planner::backup::{Agent, Drills, Facts, Observed, Refusal, Step, next, predict};
+use planner::health::{About, Findings};
 use planner::host::{MachineId, Owner};
 use planner::name::Name;
 
-use super::drift::{failed_drill, outdated_agent};
 use super::model::{EtcdBackupModel, hosts, needs_drill, needs_snapshot};
 use crate::engine::{ApprovedChanges, steps_of};
 use crate::shared::host_resource::{PlannedSteps, with_recorded};
@@ -17,25 +16,28 @@ use crate::shared::recorded_config::applied;
 pub(super) fn step_plan(
     prior: Option<&EtcdBackupModel>,
     planned: &EtcdBackupModel,
+    findings: &Findings,
 ) -> PlannedSteps<Step, Refusal> {
-    let found = steps_of(observed(prior, planned), next, predict);
+    let found = steps_of(observed(prior, planned, findings), next, predict);
     let approved = ApprovedChanges::by(&found.steps);
     PlannedSteps { approved, steps: found.steps, refusal: found.end.refusal(), observed: () }
 }
 
-fn observed(prior: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> Observed {
+fn observed(
+    prior: Option<&EtcdBackupModel>,
+    planned: &EtcdBackupModel,
+    findings: &Findings,
+) -> Observed {
     let all = |model: &EtcdBackupModel| -> Vec<(Name, MachineId)> {
         let all = hosts(model);
         all.filter_map(|(key, it)| Some((key.parse().ok()?, it.host.known()?.machine()))).collect()
     };
     let is_same =
         prior.is_some_and(|it| applied(&with_recorded(planned, it.clone())) == applied(planned));
-    let drift = prior.and_then(|it| it.drift.known()).map(Vec::as_slice).unwrap_or_default();
-    let outdated: BTreeSet<_> = drift.iter().filter_map(|it| outdated_agent(it)).collect();
-    // Ignore drift about an unmounted disk, because no step repairs it. Outdated agents and failed drills have their own steps.
-    let is_edited = drift
-        .iter()
-        .any(|it| outdated_agent(it).or(failed_drill(it)).is_none() && !it.contains(NOT_MOUNTED));
+    let outdated: BTreeSet<_> = findings.hosts(About::Agent).collect();
+    // No step repairs an unmounted disk. Outdated agents and failed drills have their own steps.
+    let is_edited =
+        findings.0.iter().any(|it| !matches!(it.about, About::Disk | About::Agent | About::Drill));
     let old = prior.map(&all).unwrap_or_default();
     let facts = |machine: MachineId| {
         let is_old = old.iter().any(|it| it.1 == machine);
@@ -53,13 +55,13 @@ fn observed(prior: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> Obser
         wanted.into_iter().map(|(key, machine)| (key, Some(facts(machine)))).collect();
     let former = old.iter().filter(|it| !stays.contains(&it.1));
     let former = former.map(|(key, machine)| (key.clone(), Some(facts(machine.clone()))));
-    let failed = drift.iter().filter(|_| !planned.restore_drill.is_null());
-    let failed = failed.filter_map(|it| failed_drill(it)?.parse().ok()).collect();
+    let failed = findings.hosts(About::Drill).filter(|_| !planned.restore_drill.is_null());
+    let failed = failed.filter_map(|it| it.parse().ok()).collect();
     Observed {
         former: former.collect(),
         hosts,
         is_known: prior.is_some(),
-        needs_snapshot: needs_snapshot(prior, planned),
+        needs_snapshot: needs_snapshot(prior, planned, findings),
         drills: Drills { is_requested: needs_drill(prior, planned), failed },
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use formats::backup::{Bucket, Keys, Manifest, MissingDisk, disk_record};
 use planner::backup::{Agent, Drills, Facts, Observed, Refusal};
+use planner::health::{About, Finding};
 use planner::host::{MachineId, Owner};
 use serde_json::{Value as Json, json};
 use tfplugin::api::erase_resource;
@@ -50,18 +51,19 @@ fn backup(edit: &Json) -> Json {
     edited(it, edit)
 }
 
-pub(crate) fn applied(edit: &Json, drift: &[&str]) -> (EtcdBackupModel, Datum) {
+pub(crate) fn applied(edit: &Json, drift: &[Finding]) -> (EtcdBackupModel, Datum) {
     plans::applied(&backup(edit), |model: &mut EtcdBackupModel| {
         model.id = "1".into();
-        model.drift = Value::Known(drift.iter().map(|it| (*it).to_owned()).collect());
+        model.drift = Value::Known(drift.iter().map(ToString::to_string).collect());
     })
 }
 
 /// Returns the errors and warnings of a plan with their paths, followed by its steps.
-async fn reported(prior: Option<(Json, &[&str])>, edit: Json) -> Vec<String> {
+async fn reported(prior: Option<(Json, &[Finding])>, edit: Json) -> Vec<String> {
+    let mut private = PrivateState::default();
+    private.common.findings.0.extend(prior.iter().flat_map(|it| it.1).cloned());
     let prior = prior.map(|(edit, drift)| applied(&edit, drift));
-    let (found, change) =
-        planned(&OnHosts(EtcdBackup), &backup(&edit), prior, PrivateState::default()).await;
+    let (found, change) = planned(&OnHosts(EtcdBackup), &backup(&edit), prior, private).await;
     shown(&found).into_iter().chain(change.into_iter().flat_map(|it| it.steps)).collect()
 }
 
@@ -71,7 +73,7 @@ fn shown(diags: &Diagnostics) -> Vec<String> {
 
 #[tokio::test]
 async fn predicts_same_steps_as_apply() {
-    let check = async |prior: Option<(Json, &[&str])>, edit: Json, expected: &[&str]| {
+    let check = async |prior: Option<(Json, &[Finding])>, edit: Json, expected: &[&str]| {
         assert_eq!(reported(prior, edit.clone()).await, expected, "{edit}");
     };
     let local_only = "directory: Snapshots are stored on the hosts of the cluster only";
@@ -103,15 +105,16 @@ async fn predicts_same_steps_as_apply() {
     };
     check(same(), json!({"lost_hosts": ["b"], "on_destroy": "purge"}), &[]).await;
     check(same(), json!({"triggers": {"now": "1"}}), &takes(&[])).await;
-    check(Some((json!({}), &["one scheduled snapshot was missed"])), json!({}), &takes(&[])).await;
     check(
-        Some((json!({}), &["b: etcd-backup-prod_nightly.service does not run"])),
+        Some((json!({}), &[Finding::new("one was missed").about(About::Snapshot)])),
         json!({}),
-        &online,
+        &takes(&[]),
     )
     .await;
-    let outdated =
-        || Some((json!({}), &["b: the backup agent is from another provider version"][..]));
+    check(Some((json!({}), &[Finding::on("b", "the service does not run")])), json!({}), &online)
+        .await;
+    let agent = [Finding::on("b", "another agent").about(About::Agent)];
+    let outdated = || Some((json!({}), &agent[..]));
     let update = "update and restart the backup agent on b: provider version changed";
     check(outdated(), json!({}), &[update]).await;
     check(

@@ -1,6 +1,7 @@
 //! The CORRUPT alarm and members that disagree, as a refresh or an apply has found them, for the next plan.
 
 use planner::etcd::{Alarm, Cluster, Hashes, HealthIssue, Refusal};
+use planner::health::Finding;
 use serde::{Deserialize, Serialize};
 use tfplugin::diagnostics::Diagnostic;
 
@@ -45,10 +46,10 @@ pub(super) fn is_suspect(private: &PrivateState) -> bool {
     !private.consistency.dispute.is_empty() || has_corrupt_member(private)
 }
 
-/// Returns the line of `drift` for an alarm that neither a corrupt member nor a dispute explains.
-pub(super) fn drift(private: &PrivateState) -> Option<String> {
+/// Returns the finding for an alarm that neither a corrupt member nor a dispute explains.
+pub(super) fn drift(private: &PrivateState) -> Option<Finding> {
     (private.consistency.has_alarm && !is_suspect(private)).then(|| {
-        "the cluster refuses writes until its members' data is compared (CORRUPT)".to_owned()
+        Finding::new("the cluster refuses writes until its members' data is compared (CORRUPT)")
     })
 }
 

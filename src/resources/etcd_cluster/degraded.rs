@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use planner::etcd::{Cluster, Hashes, HealthIssue, MemberId, Name, are_replaceable};
+use planner::health::Finding;
 use serde::{Deserialize, Serialize};
 
 use crate::actions::etcd::HostObservation;
@@ -23,18 +24,16 @@ pub(super) enum DegradedMember {
 }
 
 impl DegradedMember {
-    /// Returns the line for the `drift` attribute.
-    fn drift(self, key: &str) -> String {
+    fn drift(self, key: &str) -> Finding {
         match self {
-            Self::Blank => format!("{key}: the member's data is missing"),
+            Self::Blank => Finding::on(key, "the member's data is missing"),
             Self::Corrupt => {
-                format!("{key}: the member's data differs from the other members' data (CORRUPT)")
+                Finding::on(key, "the member's data differs from the other members' data (CORRUPT)")
             }
-            Self::Damaged => {
-                format!(
-                    "{key}: the member's data is damaged and will be rebuilt from the other members"
-                )
-            }
+            Self::Damaged => Finding::on(
+                key,
+                "the member's data is damaged and will be rebuilt from the other members",
+            ),
         }
     }
 }
@@ -78,8 +77,8 @@ pub(super) fn are_repairable(found: &Found, members: usize) -> bool {
     are_replaceable(blank, members) || found.is_empty()
 }
 
-/// Returns the drift lines if an apply can repair the members, and otherwise the health issue that prevents the repair.
-pub(super) fn reported(found: &Found, members: usize) -> (Vec<String>, Option<HealthIssue>) {
+/// Returns the findings if an apply can repair the members, and otherwise the health issue that prevents the repair.
+pub(super) fn reported(found: &Found, members: usize) -> (Vec<Finding>, Option<HealthIssue>) {
     if are_repairable(found, members) {
         return (found.iter().map(|(key, it)| it.drift(key)).collect(), None);
     }
@@ -97,7 +96,7 @@ mod tests {
         let check = |degraded: &[(&str, DegradedMember)], members, drift: &[&str], issue: &str| {
             let found = degraded.iter().map(|(key, it)| ((*key).to_owned(), *it)).collect();
             let (reported, why) = reported(&found, members);
-            assert_eq!(reported, drift);
+            assert_eq!(planner::health::Findings(reported).lines(), drift);
             assert_eq!(why.map(|it| it.to_string()).unwrap_or_default(), issue);
         };
         check(&[], 1, &[], "");

@@ -24,7 +24,7 @@ use crate::actions::etcd::{
     Consumer, EtcdCluster as World, HostLayout, HostObservation, KIND, Restore, RestoreRequest,
     RunConfig, network_needs, preflight,
 };
-use crate::actions::health::Layer;
+use crate::actions::layer::Layer;
 use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
 use crate::provider::{Client, Unresolved};
 use crate::shared::ca_settings::Known;
@@ -32,6 +32,7 @@ use crate::shared::certificates::certificate_spec;
 use crate::shared::etcd_access;
 use crate::shared::fleet::{HostSet, RunInputs, combined_warning};
 use crate::shared::health::Refreshed;
+use crate::shared::host_resource::CommonPrivate;
 use crate::shared::host_resource::instances::lost_hosts;
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
@@ -80,6 +81,10 @@ impl HostResource for EtcdCluster {
         &mut model.drift
     }
 
+    fn common(private: &mut PrivateState) -> &mut CommonPrivate {
+        &mut private.common
+    }
+
     fn with_recorded(from: &EtcdClusterModel, mut of: EtcdClusterModel) -> EtcdClusterModel {
         // Unless the generation rises, an edit of `restore` only changes the state.
         if restore::raises_generation(Some(&of), from) == Some(false) {
@@ -123,7 +128,11 @@ impl HostResource for EtcdCluster {
         if adopted.is_some() || restore::raises_generation(before, planned) != Some(false) {
             (planned.cluster_id, planned.ca_certificate) = (Value::Unknown, Value::Unknown);
         }
-        let mut cas = planned.plan_cas(before, Known::Observed(&change.private.cas));
+        let mut cas = planned.plan_cas(
+            before,
+            &change.private.common.findings,
+            Known::Observed(&change.private.cas),
+        );
         complete(planned);
         let mut found = check_connections(&Path::root("members"), Self::hosts(planned), client);
         found.extend(std::mem::take(&mut cas.errors));
@@ -135,7 +144,7 @@ impl HostResource for EtcdCluster {
         found.extend(warn_of_unverified_download(client, Project::Etcd, version, &planned.version));
         let desired = match spec::desired(planned) {
             None => {
-                change.private.approved =
+                change.private.common.approved =
                     approve_for_all_hosts::<Self>(&[Kind::Remove, Kind::MoveAside], before);
                 found.extend(step_plan::early_refusal(before, planned).iter().map(spec::explain));
                 return found;
@@ -151,7 +160,7 @@ impl HostResource for EtcdCluster {
             restore::plan(client, prior, planned, &desired, &mut change.private)
         {
             found.extend(errors);
-            cas.approve(&mut change.private.approved);
+            cas.approve(&mut change.private.common.approved);
             change.steps = steps.into_iter().chain(cas.steps()).collect();
             return found;
         }
@@ -167,8 +176,8 @@ impl HostResource for EtcdCluster {
                 warnings(&desired, &step_plan.observed),
             ));
         }
-        change.private.approved = step_plan.approved;
-        cas.approve(&mut change.private.approved);
+        change.private.common.approved = step_plan.approved;
+        cas.approve(&mut change.private.common.approved);
         let steps =
             step_text::describe(&step_plan.steps, prior, planned, &desired, &change.private);
         change.steps = adopted.into_iter().chain(steps).chain(cas.steps()).collect();
@@ -211,7 +220,7 @@ impl HostResource for EtcdCluster {
         let begun = private.begun.parts::<EtcdMemberModel>();
         let HostSet { layouts, targets, locations } = HostSet::out(
             client,
-            &private.host_key_pins,
+            &private.common.host_key_pins,
             &Path::root("members"),
             all.flat_map(members).chain(&begun).map(|(key, it)| (key, &it.host, &it.address)),
             |name| desired.members.contains_key(name),
@@ -279,12 +288,11 @@ impl HostResource for EtcdCluster {
         Some(inputs.targets.values().cloned().collect())
     }
 
-    fn approved(
-        private: &PrivateState,
+    fn approve_always(
+        approved: &mut ApprovedChanges,
         prior: Option<&EtcdClusterModel>,
         planned: &EtcdClusterModel,
-    ) -> ApprovedChanges {
-        let mut approved = private.approved.clone();
+    ) {
         if prior.is_none() {
             // A create may clean up after an earlier, failed create, whose data no client has used. If a member had not started when the
             // others formed a quorum, it is removed and added again, because it is unknown whether it had data and lost it.
@@ -292,7 +300,6 @@ impl HostResource for EtcdCluster {
                 approved.add(kind, members(planned).map(|(key, _)| key.as_str()));
             }
         }
-        approved
     }
 
     async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {

@@ -6,6 +6,7 @@ use planner::etcd::{
     Cluster, Data, Facts, HealthIssue, Host, Member, MemberId, Observed, PeerUrl, Status, Unit,
     Version,
 };
+use planner::health::Finding;
 use serde::{Deserialize, Serialize};
 
 use crate::actions::etcd::HostObservation;
@@ -83,19 +84,19 @@ impl Listed {
         self.0.iter().filter(|(_, it)| is_other(it)).map(|(id, it)| it.label(*id)).collect()
     }
 
-    /// Returns the drift lines for members that are missing or not yet promoted, and for leftover learners.
-    pub(super) fn drift(&self, keys: &[&str]) -> Vec<String> {
+    /// Returns the findings for members that are missing or not yet promoted, and for leftover learners.
+    pub(super) fn drift(&self, keys: &[&str]) -> Vec<Finding> {
         let is_stray = |it: &Entry| !it.is_begun() && !keys.iter().any(|key| it.is_of(key));
         let strays = self.0.iter().filter(|(_, it)| it.is_learner && is_stray(it));
         let strays = strays.map(|(id, it)| {
             let (label, urls) = (it.label(*id), it.peer_urls.join(", "));
-            format!("{label}: an interrupted apply left this learner at {urls}")
+            Finding::on(label, format!("an interrupted apply left this learner at {urls}"))
         });
         let lacking = keys.iter().filter(|key| !self.has_vote(key)).map(|key| {
             if self.0.values().any(|it| it.is_of(key)) {
-                format!("{key}: the member is still a learner and cannot vote")
+                Finding::on(key, "the member is still a learner and cannot vote")
             } else {
-                format!("{key}: the member is missing from the cluster's member list")
+                Finding::on(key, "the member is missing from the cluster's member list")
             }
         });
         lacking.chain(strays).collect()

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use planner::etcd::{ClusterName, DirPath, MIN_QUOTA, MIN_STORED_QUOTA, Name, Version};
+use planner::health::Findings;
 use planner::pki::rotation::MAIN;
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::model;
@@ -240,10 +241,10 @@ impl EtcdClusterModel {
     pub(super) fn plan_cas(
         &mut self,
         prior: Option<&Self>,
+        findings: &Findings,
         known: ca_settings::Known<'_>,
     ) -> ca_settings::CaPlan {
-        let prior = prior.map(|it| (it.cas(), it.drift.or_default()));
-        let plan = self.cas().plan(prior.as_ref().map(|it| (&it.0, &it.1[..])), known);
+        let plan = self.cas().plan(prior.map(Self::cas).as_ref().zip(Some(findings)), known);
         if plan.changes_outputs {
             self.ca_certificate = Value::Unknown;
         }

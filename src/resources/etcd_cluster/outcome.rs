@@ -20,7 +20,7 @@ pub(super) fn private_state(
     mut private: PrivateState,
     states: &[&EtcdClusterModel],
 ) -> PrivateState {
-    private.host_key_pins.take(&run_result.locations, &run_result.shown);
+    private.common.host_key_pins.take(&run_result.locations, &run_result.shown);
     let cluster = run_result.observed.as_ref().and_then(|it| it.cluster.as_ref());
     if let Some(state) = states.first() {
         remember(
@@ -41,7 +41,7 @@ pub(super) fn private_state(
     let all = || states.iter().flat_map(|it| members(it));
     let begun = private.begun.parts::<EtcdMemberModel>();
     let hosts = all().chain(&begun).filter_map(|(_, it)| it.host.known());
-    private.host_key_pins.retain(hosts);
+    private.common.host_key_pins.retain(hosts);
     // Keep the entry of a member's former host until a run completes.
     let is_over = run_result.stopped.is_none();
     let had = |key: &str, it: &str| name(key).is_some_and(|key| former_key(&key) == it);

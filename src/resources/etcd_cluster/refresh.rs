@@ -1,8 +1,8 @@
 //! The refresh of an etcd cluster: its files, its membership and the data of its members.
 
 use planner::etcd::{Alarm, HealthIssue};
+use planner::health::Finding;
 use tfplugin::diagnostics::Diagnostic;
-use tfplugin::value::Value;
 
 use super::model::{EtcdClusterModel, keys, members};
 use super::{EtcdCluster, PrivateState, access, consistency, degraded, imported, remember};
@@ -54,7 +54,7 @@ pub(super) async fn refresh(
 
     let (mut drifts, lost) = degraded::reported(&private.degraded, members(state).count());
     drifts.extend(private.is_full.then(|| {
-        "the storage quota is exhausted, so the cluster refuses writes (NOSPACE)".to_owned()
+        Finding::new("the storage quota is exhausted, so the cluster refuses writes (NOSPACE)")
     }));
     drifts.extend(consistency::drift(private));
     let keys = keys(state);
@@ -62,7 +62,6 @@ pub(super) async fn refresh(
     drifts.extend(left);
     drifts.extend(drift(&run_config, &layouts, &observations));
     let conflicts = private.listed.conflicts(&keys);
-    state.drift = Value::Known(drifts);
     imported::fill_from_hosts(state, &observations);
 
     let mut issues = health_issues(&run_config, &layouts, &observations, &health);
@@ -74,6 +73,7 @@ pub(super) async fn refresh(
     let refused = || damaged.iter().filter_map(|(key, it)| Some((layouts.get(key)?, it.clone()?)));
     issues.extend(refused().map(|(layout, it)| HealthIssue::Damaged(layout.name.clone(), it)));
     Refreshed {
+        drift: drifts,
         warnings: lost.iter().chain(&conflicts).chain(&issues).map(warning).collect(),
         unchecked,
         explained: refused().map(|(layout, _)| layout.name.to_string()).collect(),

@@ -282,7 +282,7 @@ pub(super) fn plan(
     let may_be_own = wanted.is_from_survivor && moves::changes_address(prior, desired);
     let has_quorum = has_usable_quorum(private, &wanted) && !is_begun && !may_be_own;
     let (steps, approved, refusal) = step_plan(prior, planned, desired, &wanted, has_quorum);
-    private.approved = approved;
+    private.common.approved = approved;
     let error = refusal.map(|it| match (&it, import_hint(planned)) {
         (Refusal::NoSurvivor, Some(hint)) if prior.is_none() => explain(&it).hint(&hint),
         _ => explain(&it),

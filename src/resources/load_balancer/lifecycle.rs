@@ -14,17 +14,18 @@ use tfplugin::value::Value;
 use super::model::{BalancerNodeModel, LoadBalancerModel, complete, nodes, with_recorded};
 use super::{LoadBalancer, PrivateState, imported, spec, step_plan};
 use crate::actions::SeenHost as _;
-use crate::actions::health::Layer;
+use crate::actions::layer::Layer;
 use crate::actions::load_balancer::{
     Balancer, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs, observe_all,
 };
 use crate::actions::{OwnedResource, is_former};
 use crate::engine::record::Record;
-use crate::engine::{ApprovedChanges, Fleet, Stopped, converge, plan_lines};
+use crate::engine::{Fleet, Stopped, converge, plan_lines};
 use crate::provider::{Client, Unresolved};
 use crate::shared::fleet::{HostSet, RunInputs};
 use crate::shared::health::Refreshed;
 use crate::shared::host_key_pins::Locations;
+use crate::shared::host_resource::CommonPrivate;
 use crate::shared::host_resource::instances::lost_hosts;
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
@@ -65,6 +66,10 @@ impl HostResource for LoadBalancer {
         &mut model.drift
     }
 
+    fn common(private: &mut PrivateState) -> &mut CommonPrivate {
+        &mut private.common
+    }
+
     fn with_recorded(from: &LoadBalancerModel, of: LoadBalancerModel) -> LoadBalancerModel {
         with_recorded(from, of)
     }
@@ -81,7 +86,8 @@ impl HostResource for LoadBalancer {
         found.extend(check_create_timeout::<Self>(prior, &planned.timeouts));
         let desired = match spec::desired(planned) {
             None => {
-                change.private.approved = approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
+                change.private.common.approved =
+                    approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
                 let begun = change.private.begun.parts();
                 change.steps = step_plan::lines_with_unknown_ca(prior, planned, &begun);
                 return found;
@@ -95,7 +101,7 @@ impl HostResource for LoadBalancer {
         let begun = change.private.begun.parts();
         let step_plan = step_plan::step_plan(prior, planned, &desired, &begun);
         found.extend(step_plan.refusal.iter().map(spec::explain));
-        change.private.approved = step_plan.approved;
+        change.private.common.approved = step_plan.approved;
         change.steps = plan_lines(&step_plan.steps);
         found
     }
@@ -107,7 +113,7 @@ impl HostResource for LoadBalancer {
     async fn observe(
         fleet: &Fleet,
         inputs: InputsOf<Self>,
-        state: &mut LoadBalancerModel,
+        _: &mut LoadBalancerModel,
         private: &mut PrivateState,
     ) -> Refreshed {
         let RunInputs { run_config, layouts, locations, .. } = inputs;
@@ -117,9 +123,9 @@ impl HostResource for LoadBalancer {
         let seen =
             layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
         let drift = seen.flat_map(|(layout, observation)| observation.drift(layout));
-        state.drift = Value::Known(left.into_iter().chain(drift).collect());
+        let drift = left.into_iter().chain(drift).collect();
         remember_observations(private, &observations, &locations);
-        Refreshed { unchecked: unreachable, ..Refreshed::default() }
+        Refreshed { drift, unchecked: unreachable, ..Refreshed::default() }
     }
 
     fn resolve(
@@ -136,7 +142,7 @@ impl HostResource for LoadBalancer {
         let begun = private.begun.parts::<BalancerNodeModel>();
         let HostSet { layouts, targets, locations } = HostSet::out(
             client,
-            &private.host_key_pins,
+            &private.common.host_key_pins,
             &Path::root("nodes"),
             all.flat_map(nodes).chain(&begun).map(|(key, it)| (key, &it.host, it)),
             |name| desired.nodes.contains_key(name),
@@ -176,14 +182,6 @@ impl HostResource for LoadBalancer {
         Some(inputs.targets.values().cloned().collect())
     }
 
-    fn approved(
-        private: &PrivateState,
-        _: Option<&LoadBalancerModel>,
-        _: &LoadBalancerModel,
-    ) -> ApprovedChanges {
-        private.approved.clone()
-    }
-
     async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
         let Job { run_config, layouts, destroyed, awaited, run, .. } = job;
         let (destroyed, mut network) = (destroyed.is_some(), None);
@@ -220,13 +218,16 @@ impl HostResource for LoadBalancer {
         mut private: PrivateState,
         states: &[&LoadBalancerModel],
     ) -> PrivateState {
-        private.host_key_pins.take(&run_result.locations, &run_result.shown);
+        private.common.host_key_pins.take(&run_result.locations, &run_result.shown);
         remember_observations(&mut private, &run_result.observations, &run_result.locations);
         let parts: Vec<_> = states.iter().map(|it| spec::applied_nodes(it)).collect();
         private.begun.after(&parts, &run_result.locations, &run_result.observations);
         let all = || states.iter().flat_map(|it| nodes(it));
         let begun = private.begun.parts::<BalancerNodeModel>();
-        private.host_key_pins.retain(all().chain(&begun).filter_map(|(_, it)| it.host.known()));
+        private
+            .common
+            .host_key_pins
+            .retain(all().chain(&begun).filter_map(|(_, it)| it.host.known()));
         private.last.retain(|key, _| all().any(|(name, _)| name == key));
         private
     }
@@ -270,7 +271,7 @@ pub(super) fn remember_observations(
     locations: &Locations,
 ) {
     for (key, observation) in observations {
-        private.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
+        private.common.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
         private.last.insert(key.clone(), observation.is_current());
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use planner::health::{About, Findings};
 use planner::pki::rotation::{ANOTHER_CA, MAIN, Phase, RotationError};
 use planner::pki::transition::{CaStatuses, Transition};
 use planner::pki::{Profile, chain};
@@ -10,7 +11,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::CaSettings;
-use crate::actions::ca_rotation::{UNFINISHED, approve_removal};
+use crate::actions::ca_rotation::approve_removal;
 use crate::engine::ApprovedChanges;
 use crate::shared::explain::refused;
 
@@ -77,8 +78,8 @@ impl CaSettings {
         !has_unknown && self.generations.iter().all(|it| it.1.is_known())
     }
 
-    /// Plans the change from `prior`, which is the prior state with its `drift`, or `None` for a create.
-    pub(crate) fn plan(&self, prior: Option<(&Self, &[String])>, known: Known<'_>) -> CaPlan {
+    /// Plans the change from `prior`, which is the prior state with its findings, or `None` for a create.
+    pub(crate) fn plan(&self, prior: Option<(&Self, &Findings)>, known: Known<'_>) -> CaPlan {
         let mut plan = CaPlan::default();
         let observed = match known {
             Known::Observed(statuses) => statuses,
@@ -90,7 +91,7 @@ impl CaSettings {
                 plan.add(name, &[Transition::Switch, Transition::Drop]);
             }
         }
-        let Some((prior, drift)) = prior else {
+        let Some((prior, findings)) = prior else {
             plan.relies_on_own = !is_recovered;
             // An interrupted create may have left a CA behind. No client has that CA, so it may be removed.
             plan.removals.extend(self.generations.iter().map(|it| it.0).filter(|_| self.ends()));
@@ -127,7 +128,7 @@ impl CaSettings {
             || stops_trusting && observed.values().any(|it| it.previous.is_some())
             || self.own != prior.own
             || self.generations.first() != prior.generations.first()
-            || drift.iter().any(|it| it.ends_with(UNFINISHED));
+            || findings.may_have(About::CaRotation);
         plan.changes_keys = plan.changes_outputs || self.generations != prior.generations;
         plan
     }

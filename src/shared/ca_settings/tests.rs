@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use planner::health::Findings;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose,
 };
@@ -79,7 +80,7 @@ fn plans_phases() {
     ] {
         let (prior, nothing) = (configured(before.0, Value::Null, before.1), BTreeMap::new());
         let plan = configured(after.0, Value::Null, after.1)
-            .plan(Some((&prior, &[])), Known::Observed(&nothing));
+            .plan(Some((&prior, &Findings::default())), Known::Observed(&nothing));
         let first = plan.errors.iter().map(|it| it.detail().to_owned()).chain(plan.steps()).next();
         assert!(first.as_deref().unwrap_or("nothing").starts_with(expected), "{first:?}");
         assert_eq!(plan.changes_outputs, first.is_some());
@@ -135,7 +136,8 @@ pub(crate) fn unusable_ca() -> [Diagnostic; 3] {
     let cas = configured(1, own_ca("Example CA", constrain).into(), true);
     let profile = Profile::new(("x", None), ["kubernetes"], [Usage::Server], time::Duration::DAY);
     let (profiles, nothing) = ([profile.unwrap()], BTreeMap::new());
-    let unchanged = Some((&cas, &[][..]));
+    let findings = Findings::default();
+    let unchanged = Some((&cas, &findings));
     [(None, &profiles[..]), (unchanged, &[]), (unchanged, &profiles[..])].map(|(prior, before)| {
         cas.verify(&cas.plan(prior, Known::Observed(&nothing)), &profiles, before).unwrap()
     })

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use planner::health::Health;
+use planner::health::{About, Findings, Health};
 use planner::name::Name;
 use tfplugin::api::{
     Applied, Context, Created, Deleted, ImportKey, Imported, Object, Planning, Read, Resource,
@@ -13,11 +13,13 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::value::Value;
 
 use super::instances::{lost_hosts, new_machines};
+use super::private::{approved, repair_steps};
 use super::refresh::{
     check_after_apply, display_name, has_failed_process, refresh, update_inventory,
 };
 use super::{HostResource, InputsOf, Job, ResultOf, approve_for_all_hosts, is_edited, protects};
-use crate::actions::health::{Layer, Repairs};
+use crate::actions::health::Repairs;
+use crate::actions::layer::Layer;
 use crate::actions::{former_key, random_id};
 use crate::engine::{ClusterLock, Run, Stopped, chain, converge};
 use crate::provider::{Client, Ha, Unresolved};
@@ -27,7 +29,7 @@ use crate::shared::fleet::{
     RunInputs, RunResult, await_new_machines, locked, new_members, untested_connection_warning,
     update_host_records,
 };
-use crate::shared::health::{stays_down, still_down};
+use crate::shared::health::{not_refreshed, stays_down, still_down};
 use crate::shared::import::{HostResourceIdentity, import_command};
 use crate::shared::unusable_hosts::{skipped, with_causes};
 
@@ -36,6 +38,7 @@ pub(crate) struct OnHosts<R>(pub(crate) R);
 
 impl<R: HostResource> Resource for OnHosts<R> {
     const NAME: &'static str = R::NAME;
+    const LISTS_RESTARTS: bool = true;
     type Provider = Ha;
     type Model = R::Model;
     type Identity = HostResourceIdentity;
@@ -51,7 +54,17 @@ impl<R: HostResource> Resource for OnHosts<R> {
         change: &mut Planning<Self>,
         context: &Context,
     ) -> Diagnostics {
+        let drift = change.prior.as_mut().map(|it| R::drift(&mut it.state).or_default());
+        let common = R::common(&mut change.private);
+        common.findings = common.findings.clone().behind(&drift.unwrap_or_default());
+        let findings = common.findings.clone();
+
         let mut found = R::plan(client, change);
+        found.extend(
+            findings
+                .has(About::Unknown)
+                .then(|| not_refreshed(&display_name::<R>(&change.planned))),
+        );
         if !found.has_errors() {
             found.extend(R::preview(client, change, context).await);
         }
@@ -61,7 +74,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
             // An update of state-only attributes starts no run, whatever the last refresh found.
             change.steps.clear();
         } else if change.steps.is_empty() && !is_edited(Some(prior), &change.planned) {
-            change.steps = repair_steps::<R>(prior);
+            change.steps = repair_steps::<R>(prior, &findings);
         }
         found
     }
@@ -150,7 +163,8 @@ impl<R: HostResource> Resource for OnHosts<R> {
             R::update_state(&run_result, &mut state);
             R::fill_computed(&mut state);
             update_inventory::<R>(client, &id, &state, &run_result.shown);
-            let private = R::private_state(&run_result, wanted.private, &[&state]);
+            let mut private = R::private_state(&run_result, wanted.private, &[&state]);
+            R::common(&mut private).findings = Findings::default();
             (state, private)
         };
         if is_recorded {
@@ -272,7 +286,7 @@ async fn apply_plan<R: HostResource>(
     let mut awaited = new_members(prior.into_iter().flat_map(keys), keys(planned));
     // A create stops no service, so the resources of a new cluster are created in parallel.
     let lock = prior.and_then(|_| cluster_lock::<R>(client, &inputs));
-    let run = Run { lock, ..run(context, R::approved(private, prior, planned)) };
+    let run = Run { lock, ..run(context, approved::<R>(private.clone(), prior, planned)) };
     let lost = lost_hosts::<R>(prior, planned).into_iter().filter_map(|it| it.parse::<Name>().ok());
     for target in lost.filter_map(|it| inputs.targets.get(&former_key(&it))) {
         client.hosts.expect_lost(target);
@@ -291,16 +305,6 @@ async fn apply_plan<R: HostResource>(
 /// Returns true if `planned` differs from `prior` at most in state-only attributes.
 fn needs_no_run<R: HostResource>(prior: &R::Model, planned: &R::Model) -> bool {
     R::with_recorded(planned, prior.clone()) == *planned
-}
-
-/// Returns one step for each line of `drift`. The planners cannot predict the repair of a failed service, such as a start or a restart,
-/// and an empty list would tell a reviewer that the apply does nothing.
-fn repair_steps<R: HostResource>(state: &R::Model) -> Vec<String> {
-    let step = |line: String| {
-        let names_host = R::hosts(state).any(|it| line.starts_with(&format!("{}: ", it.key)));
-        if names_host { format!("repair {line}") } else { format!("repair: {line}") }
-    };
-    R::drift(&mut state.clone()).or_default().into_iter().map(step).collect()
 }
 
 fn has_drift<R: HostResource>(state: &R::Model) -> bool {
@@ -333,7 +337,7 @@ async fn run_locked<R: HostResource>(
         }
     };
     if let Some(layer) = repairs {
-        let mut repairs = Repairs::new(&mut fleet, &R::owner(&run_config).claim, &layer);
+        let mut repairs = Repairs::new(&mut fleet, &R::owner(&run_config).claim, layer.units());
         // The planner of the resource may still repair the service, for example by rewriting its unit.
         if let Some(stopped) = converge(&mut repairs, run).await.stopped {
             tracing::warn!(reason = %chain(&stopped), "could not resume or enable a service");

@@ -3,6 +3,7 @@
 mod crud;
 mod diagnostics;
 pub(crate) mod instances;
+mod private;
 mod refresh;
 mod tolerance;
 
@@ -28,6 +29,7 @@ pub(crate) use self::diagnostics::{
     check_create_timeout, known, protects, uncleaned_host_warnings, unknown,
 };
 use self::instances::new_machines;
+pub(crate) use self::private::CommonPrivate;
 pub(crate) use self::tolerance::Tolerance;
 use super::fleet::{RunInputs, RunResult};
 use super::health::Refreshed;
@@ -36,7 +38,7 @@ use super::hosts::{self, HostConfig, is_one_machine};
 use super::import::{HostResourceIdentity, ImportTarget};
 use super::recorded_config;
 use crate::actions::OwnedResource;
-use crate::actions::health::Layer;
+use crate::actions::layer::Layer;
 use crate::engine::record::Record;
 use crate::engine::{ApprovedChanges, Fleet, Run, Stopped};
 use crate::provider::{Client, Unresolved};
@@ -48,7 +50,7 @@ use crate::provider::{Client, Unresolved};
 ///
 /// - Validate and plan: `validate`, then `plan`. Neither contacts a host. `preview` may do so, but changes no planned value.
 /// - Refresh: `resolve`, then `observe` alongside the health check of `health_layer`. The hosts are not locked.
-/// - Create and update: `with_secrets`, `resolve`, `approved`, `converge`, `update_state`, `fill_computed`, `private_state`. If an
+/// - Create and update: `with_secrets`, `resolve`, `approve_always`, `converge`, `update_state`, `fill_computed`, `private_state`. If an
 ///   update stops early, `update_hosts` takes the place of `update_state`. If a create stops early, no state is saved.
 /// - Destroy: `resolve`, `converge`, `destroy_warnings`.
 /// - Import: `import_target`, `record_name`, `state_from_record`.
@@ -93,6 +95,8 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
     fn id(model: &mut Self::Model) -> &mut Value<String>;
     /// Returns the attribute `drift`, which lists the problems that the next apply would repair.
     fn drift(model: &mut Self::Model) -> &mut Value<Vec<String>>;
+    /// Returns the part of the private state that all types have.
+    fn common(private: &mut Self::Private) -> &mut CommonPrivate;
     /// Copies the state-only attributes from `from` into `to`. A change of such an attribute updates the state and the records, and
     /// needs no run.
     fn with_recorded(from: &Self::Model, to: Self::Model) -> Self::Model {
@@ -124,7 +128,7 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
     /// Validates the attributes that are specific to this type. Must skip values that are not known yet.
     fn check(config: &Self::Model) -> Diagnostics;
     /// Fills in the planned state and the steps that the plan shows, without contacting a host. Stores the destructive steps in the
-    /// private state, where `approved` finds them during the apply.
+    /// private state, for the apply.
     fn plan(client: &Client, change: &mut Planning<OnHosts<Self>>) -> Diagnostics;
     /// Returns further diagnostics for a plan without errors. It may read from the hosts, so it cannot change the plan. Terraform plans
     /// again during the apply, after it has destroyed machines, and that plan must not get an error that the first one did not get.
@@ -138,7 +142,7 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
     /// Returns the services that the health check covers. Returns `None` after an import, until a refresh has read the CA from the
     /// hosts.
     fn health_layer(client: &Client, state: &Self::Model) -> Option<Layer>;
-    /// Updates the state from the files and records on the hosts. The health of the services is checked separately.
+    /// Updates the state from the files and records on the hosts, and returns the differences. The health of the services is checked separately.
     fn observe(
         fleet: &Fleet,
         inputs: InputsOf<Self>,
@@ -166,13 +170,14 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
         None
     }
 
-    /// Returns the destructive steps that a create or an update may perform: those that the plan showed, and those that the type always
-    /// allows. The run stops before any other destructive step.
-    fn approved(
-        private: &Self::Private,
-        prior: Option<&Self::Model>,
-        planned: &Self::Model,
-    ) -> ApprovedChanges;
+    /// Adds the destructive steps that a create or an update may perform although its plan did not show them. The run stops before any
+    /// destructive step that is not approved.
+    fn approve_always(
+        _approved: &mut ApprovedChanges,
+        _prior: Option<&Self::Model>,
+        _planned: &Self::Model,
+    ) {
+    }
     /// Performs one run: brings the hosts to the desired state, or removes the resource from them if `job.destroyed` is set. The caller
     /// locks `fleet` beforehand and releases it afterwards.
     ///

@@ -39,11 +39,11 @@ pub(super) async fn refresh<R: HostResource>(
             {
                 health = Some(layer.check(&fleet, by).await);
             }
-            let mut drift = R::drift(&mut state).or_default();
             let health = health.unwrap_or_default();
             let advice = advice(&object, &health.advice);
-            let warnings = report(&object, refreshed, health, &mut drift);
-            *R::drift(&mut state) = Value::Known(drift);
+            let (findings, warnings) = report(&object, refreshed, health);
+            *R::drift(&mut state) = Value::Known(findings.lines());
+            R::common(&mut private).findings = findings;
             update_inventory::<R>(client, &id, &state, &fleet.host_keys());
             (warnings, advice)
         }

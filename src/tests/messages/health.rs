@@ -8,7 +8,7 @@ use tfplugin::diagnostics::Diagnostics;
 
 use super::{listed, s};
 use crate::resources::etcd_cluster::refresh::warning;
-use crate::shared::health::{Refreshed, report, stays_down, still_down, unhealthy};
+use crate::shared::health::{Refreshed, not_refreshed, report, stays_down, still_down, unhealthy};
 
 const OBJECT: &str = "etcd cluster \"prod\"";
 
@@ -58,11 +58,11 @@ pub(super) fn all() -> Vec<String> {
     let looping = Health { problems: vec![problems[1].clone()], ..Health::default() };
     let health = Health { problems, expiries: expiries(), ..Health::default() };
 
-    let mut drift = Vec::new();
     let refreshed = Refreshed { warnings: damaged(), ..Refreshed::default() };
-    let mut found = report(OBJECT, refreshed, health, &mut drift);
-    found.extend(unhealthy(OBJECT, &drift, &Diagnostics::new()).unwrap());
+    let (drift, mut found) = report(OBJECT, refreshed, health);
+    found.extend(unhealthy(OBJECT, &drift.lines(), &Diagnostics::new()).unwrap());
     found.push(stays_down(OBJECT, still_down(&looping).unwrap()));
+    found.push(not_refreshed(OBJECT));
     let exits = Refusal::KeepsExiting { name: "c".parse().unwrap(), line: s("unknown flag: -x") };
     [listed(found), vec![exits.to_string()]].concat()
 }

@@ -15,6 +15,9 @@ pub struct Activity {
     pub snapshot: Option<Success>,
     /// The failure of the last attempt to take or upload a snapshot.
     pub snapshot_failure: Option<Failure>,
+    /// True if that failure was only that etcd did not answer whether a snapshot is due. It then ends when etcd answers.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_etcd: bool,
     /// The last drill that passed.
     pub drill: Option<Success>,
     /// The failure of the last drill.

@@ -6,9 +6,6 @@ use sha256::{Sha256, hex};
 
 use crate::disk::Disk;
 
-/// Phrase that every message about a missing disk contains.
-pub const NOT_MOUNTED: &str = "which is not mounted at";
-
 /// A snapshot directory whose disk is not mounted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissingDisk {
@@ -28,7 +25,7 @@ impl MissingDisk {
 impl fmt::Display for MissingDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { directory, disk: Disk { mount, device } } = self;
-        write!(f, "{directory} is on {device}, {NOT_MOUNTED} {mount}")
+        write!(f, "{directory} is on {device}, which is not mounted at {mount}")
     }
 }
 

@@ -21,7 +21,7 @@ mod verification;
 pub use self::activity::{Activity, Failure, Success, activity_path};
 pub use self::bucket::{Bucket, BucketError, Keys, ObjectStore};
 pub use self::clock::{is_future, trusted_until};
-pub use self::disk::{MissingDisk, NOT_MOUNTED, disk_record};
+pub use self::disk::{MissingDisk, disk_record};
 pub use self::drill::{Listed, drill_candidate, drill_due};
 pub use self::listing::{Found, Selection, leaving, object, own, surplus, time_in, together};
 pub use self::manifest::{Compression, KeyValueHash, MAX_MANIFEST, Manifest, ManifestError};

@@ -142,7 +142,7 @@ fn fill(
     })?;
     if hex(&digest.finalize()) != manifest.sha256 {
         let name = &manifest.name;
-        return Err(AgentError::Refused(format!("{name} is damaged: its digest does not match")));
+        return Err(AgentError::Damaged(format!("{name} is damaged: its digest does not match")));
     }
     snapshot_dir.keep(root, part, manifest)
 }

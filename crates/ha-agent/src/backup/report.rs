@@ -26,8 +26,6 @@ const MAX_ACTIVITY_BYTES: u64 = 64 << 10;
 const MAX_REASON_CHARACTERS: usize = 1000;
 /// The timeout of the failure command.
 const COMMAND_LIMIT: Duration = Duration::from_secs(30);
-/// The start of the reason for a failure that ends as soon as etcd answers again.
-const UNREACHABLE: &str = "cannot check whether a snapshot is due";
 
 /// The reporter of one backup on this host.
 #[derive(Clone, Copy)]
@@ -81,9 +79,15 @@ impl Reporter<'_> {
 
     /// Records a failed snapshot or upload. Runs the failure command unless a failure is on record already.
     pub(super) async fn snapshot_failed(self, reason: &str) {
+        self.record_failure(reason, false).await;
+    }
+
+    async fn record_failure(self, reason: &str, awaits_etcd: bool) {
         let failure = failure(reason);
         let message = self.message("snapshot", &failure);
-        let before = self.record(move |it| it.snapshot_failure = Some(failure)).await;
+        let before = self
+            .record(move |it| (it.snapshot_failure, it.awaits_etcd) = (Some(failure), awaits_etcd))
+            .await;
         if before.snapshot_failure.is_none() {
             self.notify(&message).await;
         }
@@ -91,7 +95,8 @@ impl Reporter<'_> {
 
     /// Records that etcd has been unavailable for some time while a snapshot may be due.
     pub(super) async fn cluster_unreachable(self, reason: &str) {
-        self.snapshot_failed(&format!("{UNREACHABLE}: {reason}")).await;
+        self.record_failure(&format!("cannot check whether a snapshot is due: {reason}"), true)
+            .await;
     }
 
     /// Records the time that the snapshots of all hosts cover. With `keeps_failure`, a recorded failure stays in any case.
@@ -101,7 +106,9 @@ impl Reporter<'_> {
                 it.covered = it.covered.max(covered);
                 return;
             }
-            it.snapshot_failure.take_if(|failure| failure.reason.starts_with(UNREACHABLE));
+            if std::mem::take(&mut it.awaits_etcd) {
+                it.snapshot_failure = None;
+            }
             if let Some(covered) = covered {
                 it.cover(covered);
             }

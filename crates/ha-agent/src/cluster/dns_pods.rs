@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::Metadata;
+use super::objects::{self, Status};
 use crate::daemon::log;
 
 const PODS: &str = "/api/v1/namespaces/kube-system/pods";
@@ -32,13 +32,7 @@ struct Pods {
 }
 
 /// A Pod or a Node.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Object {
-    metadata: Metadata,
-    spec: Spec,
-    status: Status,
-}
+type Object = objects::Object<Spec, Status>;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -58,18 +52,6 @@ struct Taint {
     operator: String,
     value: String,
     effect: String,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Status {
-    conditions: Vec<Condition>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Condition {
-    r#type: String,
-    status: String,
 }
 
 impl Object {

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Metadata;
+use super::objects::{Metadata, Port, Slice};
 use crate::daemon::{log, log_once};
 use crate::error::chain;
 use crate::monitor::Checker;
@@ -57,23 +57,6 @@ struct Answers {
 struct Slices {
     metadata: Metadata,
     items: Vec<Slice>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Slice {
-    endpoints: Option<Vec<SliceEndpoint>>,
-    ports: Option<Vec<Port>>,
-}
-
-#[derive(Debug, Deserialize)]
-struct SliceEndpoint {
-    addresses: Vec<IpAddr>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Port {
-    port: u16,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -212,8 +195,8 @@ impl Keeper<'_> {
 
 impl Slice {
     fn addresses(&self) -> Addresses {
-        let all = self.endpoints.iter().flatten().flat_map(|it| &it.addresses);
-        all.flat_map(|at| self.ports.iter().flatten().map(|it| SocketAddr::new(*at, it.port)))
+        self.hosts()
+            .flat_map(|at| self.ports.iter().map(move |it| SocketAddr::new(at, it.port)))
             .collect()
     }
 }

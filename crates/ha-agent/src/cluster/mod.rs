@@ -2,18 +2,4 @@
 
 pub(crate) mod dns_pods;
 pub(crate) mod endpoints;
-
-use std::collections::BTreeMap;
-
-use serde::Deserialize;
-
-/// The metadata of a Kubernetes object.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Metadata {
-    name: String,
-    resource_version: String,
-    deletion_timestamp: Option<String>,
-    labels: BTreeMap<String, String>,
-    annotations: BTreeMap<String, String>,
-}
+pub(crate) mod objects;

@@ -9,13 +9,14 @@ use std::time::Duration;
 use clients::kubernetes::{Api, CallError, Request};
 use formats::node::APPROVER_LEASE;
 use formats::renewal::Approver;
-use serde_json::{Value, json};
+use serde_json::json;
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 
-use super::serving_request::{Reserved, check, items, names_in};
+use super::serving_request::{Reserved, check, names_in};
 use crate::backup::snapshot::read_pem;
 use crate::cluster::dns_pods::Spreader;
+use crate::cluster::objects::{Lease, Node, SigningRequest, Slice};
 use crate::daemon::{log, log_once};
 use crate::error::chain;
 use crate::files::path_handle::{HostPath, Root};
@@ -33,7 +34,7 @@ struct State<'a> {
     settings: &'a Approver,
     /// The Lease's last observed resource version, and the local time at which it was first seen. Expiry is therefore independent of
     /// other hosts' clocks.
-    lease: (Value, Instant),
+    lease: (String, Instant),
     /// Log lines already written about pending requests, so that each is logged once.
     pending: BTreeSet<String>,
     spreader: Spreader,
@@ -46,7 +47,7 @@ pub(super) async fn run(root: &Root, settings: &Approver) {
     let mut state = State {
         root,
         settings,
-        lease: (Value::Null, Instant::now()),
+        lease: (String::new(), Instant::now()),
         pending: BTreeSet::new(),
         spreader: Spreader::default(),
         unspread: None,
@@ -87,7 +88,7 @@ impl State<'_> {
                 );
             }
             // Every request adds a line to the audit log, so poll less often until the Lease exists, as in a cluster without nodes.
-            sleep(if self.lease.0.is_null() { 5 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
+            sleep(if self.lease.0.is_empty() { 5 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
         }
         Ok(())
     }
@@ -95,15 +96,14 @@ impl State<'_> {
     async fn leads(&mut self, api: &Api) -> Result<bool, CallError> {
         let path =
             format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{APPROVER_LEASE}");
-        let Some(lease) = api.request(Request::Get, &path).await? else { return Ok(false) };
-        let (version, own) =
-            (&lease["metadata"]["resourceVersion"], self.settings.server.to_string());
+        let Some(lease) = api.get::<Lease>(&path).await? else { return Ok(false) };
+        let (version, own) = (&lease.metadata.resource_version, self.settings.server.to_string());
         if *version != self.lease.0 {
             self.lease = (version.clone(), Instant::now());
         }
-        match (lease["spec"]["holderIdentity"].as_str(), self.lease.1.elapsed()) {
-            (Some(holder), age) if holder == own && age < LEASE_DURATION / 3 => return Ok(true),
-            (Some(holder), age) if holder != own && age < LEASE_DURATION => return Ok(false),
+        match (&lease.spec.holder_identity, self.lease.1.elapsed()) {
+            (Some(holder), age) if *holder == own && age < LEASE_DURATION / 3 => return Ok(true),
+            (Some(holder), age) if *holder != own && age < LEASE_DURATION => return Ok(false),
             _ => {}
         }
         let now = OffsetDateTime::UNIX_EPOCH + time::Duration::nanoseconds(clock::now());
@@ -127,43 +127,37 @@ impl State<'_> {
     /// Approves the valid requests. The others stay pending: the node may report the address later, or an administrator may approve
     /// them.
     async fn approve(&mut self, api: &Api) -> Result<(), Box<dyn Error>> {
-        let mut requests: Vec<Value> =
+        let mut requests: Vec<SigningRequest> =
             api.list(REQUESTS, "spec.signerName=kubernetes.io/kubelet-serving").await?;
-        requests.retain(|it| it["status"]["conditions"].is_null());
+        requests.retain(|it| it.status.conditions.is_empty());
         if requests.is_empty() {
             return Ok(());
         }
-        let nodes: Vec<Value> = api.list("/api/v1/nodes", "").await?;
+        let nodes: Vec<Node> = api.list("/api/v1/nodes", "").await?;
         let own = read_pem(self.root, format!("{}/apiserver.crt", self.settings.pki).as_bytes())?;
         let api_names = names_in(&own).ok_or("cannot parse the certificate of the API server")?;
-        let servers = api
-            .request(
-                Request::Get,
-                "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes",
-            )
+        let slice: Slice = api
+            .get("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes")
             .await?
             .unwrap_or_default();
-        let servers = items(&servers["endpoints"]).flat_map(|it| items(&it["addresses"]));
-        let servers = servers.filter_map(|it| it.as_str()?.parse().ok());
         // With `service_endpoints`, the EndpointSlice has the load balancers instead of the API servers.
         let configured =
             self.settings.service.iter().flat_map(|it| it.servers.iter().chain(&it.balancers));
         let reserved = Reserved {
             api_names,
             serving_names: self.settings.serving_names.clone(),
-            servers: servers
+            servers: slice
+                .hosts()
                 .chain(configured.chain([&self.settings.server]).map(SocketAddr::ip))
                 .collect(),
         };
 
         let logged = std::mem::take(&mut self.pending);
         for request in requests {
-            let (name, user) = (
-                request["metadata"]["name"].as_str().unwrap_or_default(),
-                &request["spec"]["username"],
-            );
+            let (name, user) = (&request.metadata.name, &request.spec.username);
             if let Err(why) = check(&request, &nodes, &reserved) {
-                let line = format!("certificate request {name:?} of {user} is not approved: {why}");
+                let line =
+                    format!("certificate request {name:?} of {user:?} is not approved: {why}");
                 if !logged.contains(&line) {
                     log(&line);
                 }
@@ -171,11 +165,11 @@ impl State<'_> {
                 continue;
             }
             let change = json!({
-                "metadata": { "resourceVersion": request["metadata"]["resourceVersion"] },
+                "metadata": { "resourceVersion": request.metadata.resource_version },
                 "status": { "conditions": [{ "type": "Approved", "status": "True", "reason": "NodeVerified" }] },
             });
             api.request(Request::Patch(&change), &format!("{REQUESTS}/{name}/approval")).await?;
-            log(&format!("approved certificate request {name} of {user}"));
+            log(&format!("approved certificate request {name} of {user:?}"));
         }
         Ok(())
     }

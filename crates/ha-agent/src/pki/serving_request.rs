@@ -8,9 +8,10 @@ use std::net::IpAddr;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use formats::node::{ADDRESS_LABEL, CLOUD_LABEL, address_label};
-use serde_json::Value;
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509CertificationRequest};
+
+use crate::cluster::objects::{Node, SigningRequest};
 
 const USAGES: [&str; 3] = ["server auth", "digital signature", "key encipherment"];
 /// The DNS names under which Prometheus verifies the metrics of these components.
@@ -37,11 +38,6 @@ impl Reserved {
 
 fn matches_wildcard(patterns: &[String], name: &str) -> bool {
     name.split_once('.').is_some_and(|(_, parent)| patterns.contains(&format!("*.{parent}")))
-}
-
-/// Iterates over a JSON array. A missing array counts as empty.
-pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 /// Returns the DNS names and IP addresses of a PEM certificate.
@@ -85,31 +81,32 @@ fn requested(base64: &str, user: &str) -> Option<Vec<String>> {
 }
 
 /// Checks a `CertificateSigningRequest`. The error is the reason why it must not be approved.
-pub(super) fn check(request: &Value, nodes: &[Value], reserved: &Reserved) -> Result<(), String> {
+pub(super) fn check(
+    request: &SigningRequest,
+    nodes: &[Node],
+    reserved: &Reserved,
+) -> Result<(), String> {
     let is_plain =
         |text: &str| text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.:".contains(&it));
-    let spec = &request["spec"];
-    let user = spec["username"].as_str().unwrap_or_default();
+    let (spec, user) = (&request.spec, &request.spec.username);
     let name = user
         .strip_prefix("system:node:")
-        .filter(|_| items(&spec["groups"]).any(|it| it == "system:nodes"));
+        .filter(|_| spec.groups.iter().any(|it| it == "system:nodes"));
     let name = name.ok_or("the requesting user is not a node")?;
-    let (own, others): (Vec<_>, Vec<_>) =
-        nodes.iter().partition(|it| it["metadata"]["name"] == name);
+    let (own, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|it| it.metadata.name == name);
     let own = own.first().ok_or("the requesting node is not registered")?;
     // The request's name becomes part of a URL.
-    if !request["metadata"]["name"].as_str().is_some_and(is_plain) {
+    if request.metadata.name.is_empty() || !is_plain(&request.metadata.name) {
         return Err("the request's name has characters that kubelets do not use".to_owned());
     }
-    if !items(&spec["usages"]).all(|it| USAGES.iter().any(|usage| it == usage)) {
+    if !spec.usages.iter().all(|it| USAGES.contains(&it.as_str())) {
         return Err(
             "the request has key usages that a serving certificate does not need".to_owned()
         );
     }
-    let names = spec["request"].as_str().and_then(|it| requested(it, user));
+    let names = requested(&spec.request, user);
     for asked in names.ok_or("the request's subject or extensions do not match that kubelet")? {
-        let reports =
-            |node: &&Value| items(&node["status"]["addresses"]).any(|it| it["address"] == asked);
+        let reports = |node: &&Node| node.status.addresses.iter().any(|it| it.address == asked);
         // The wildcard certificate of a company often covers the names of its machines.
         let is_reserved = reserved.contains(&asked)
             || matches_wildcard(&reserved.api_names, &asked)
@@ -117,18 +114,20 @@ pub(super) fn check(request: &Value, nodes: &[Value], reserved: &Reserved) -> Re
         let is_reported =
             is_plain(&asked) && !is_reserved && reports(own) && !others.iter().any(reports);
         // A cloud controller manager adds addresses that the pool does not know.
-        let has_cloud_addresses = own["metadata"]["labels"][CLOUD_LABEL].is_string();
-        let is_granted =
-            match (own["metadata"]["labels"][ADDRESS_LABEL].as_str(), asked.parse::<IpAddr>()) {
-                // The node pool has set this address in the label, so it is allowed even on a control plane host.
-                (Some(label), Ok(address)) => label == address_label(address),
-                // A control plane host may use a reserved name, because it already has the API server's key.
-                (Some(label), Err(_)) => {
-                    let is_server = reserved.servers.iter().any(|it| label == address_label(*it));
-                    asked == name && (is_server || !reserved.contains(&asked))
-                }
-                (None, _) => is_reported,
-            };
+        let has_cloud_addresses = own.metadata.labels.contains_key(CLOUD_LABEL);
+        let is_granted = match (
+            own.metadata.labels.get(ADDRESS_LABEL).map(String::as_str),
+            asked.parse::<IpAddr>(),
+        ) {
+            // The node pool has set this address in the label, so it is allowed even on a control plane host.
+            (Some(label), Ok(address)) => label == address_label(address),
+            // A control plane host may use a reserved name, because it already has the API server's key.
+            (Some(label), Err(_)) => {
+                let is_server = reserved.servers.iter().any(|it| label == address_label(*it));
+                asked == name && (is_server || !reserved.contains(&asked))
+            }
+            (None, _) => is_reported,
+        };
         if !(is_granted || has_cloud_addresses && is_reported) {
             return Err(format!(
                 "{asked:?} is reserved for the control plane, or does not belong exclusively to that node"
@@ -141,9 +140,21 @@ pub(super) fn check(request: &Value, nodes: &[Value], reserved: &Reserved) -> Re
 #[cfg(test)]
 mod tests {
     use rcgen::{CertificateParams, DnType, KeyPair};
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
+
+    /// Checks objects in JSON. A label whose value is null is left out.
+    fn check(request: &Value, nodes: &[Value], reserved: &Reserved) -> Result<(), String> {
+        let node = |mut node: Value| {
+            if let Some(Value::Object(labels)) = node.pointer_mut("/metadata/labels") {
+                labels.retain(|_, it| !it.is_null());
+            }
+            serde_json::from_value(node).unwrap()
+        };
+        let nodes: Vec<_> = nodes.iter().cloned().map(node).collect();
+        super::check(&serde_json::from_value(request.clone()).unwrap(), &nodes, reserved)
+    }
 
     fn request(node: &str, name: &str) -> Value {
         let mut params = CertificateParams::new([node.to_owned(), name.to_owned()]).unwrap();

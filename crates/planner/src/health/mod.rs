@@ -3,6 +3,7 @@
 //! A refresh, the status data sources and the `status` command all report the same [`Health`].
 
 mod expiry;
+mod finding;
 mod problem;
 pub mod repair;
 mod service;
@@ -11,6 +12,7 @@ mod unusable;
 use std::collections::BTreeMap;
 
 pub use self::expiry::{Expiring, Expiry};
+pub use self::finding::{About, Finding, Findings};
 pub use self::problem::{Fault, Problem};
 pub use self::service::{Activity, Service, Verdict};
 pub use self::unusable::{CommonCause, Unusable};

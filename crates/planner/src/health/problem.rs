@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use super::Finding;
 use crate::log::{Run, decisive_line};
 use crate::name::List;
 use crate::node_pool::sysctl::Overridden;
@@ -274,13 +275,17 @@ fn nearly_full(used: u64, total: u64) -> Option<u8> {
     (NEARLY_FULL_PERCENT <= percent).then(|| percent.try_into().unwrap_or(u8::MAX))
 }
 
+impl From<&Problem> for Finding {
+    fn from(it: &Problem) -> Self {
+        let measurement = it.fault.measurement().map(|it| format!(" ({it})")).unwrap_or_default();
+        let log = it.log.as_ref().map(|line| format!("; its log says: {line}")).unwrap_or_default();
+        Self::on(&it.host, format!("{} {}{measurement}{log}", it.service, it.fault.headline()))
+    }
+}
+
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {} {}", self.host, self.service, self.fault.headline())?;
-        if let Some(measurement) = self.fault.measurement() {
-            write!(f, " ({measurement})")?;
-        }
-        self.log.iter().try_for_each(|line| write!(f, "; its log says: {line}"))
+        Finding::from(self).fmt(f)
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::plan::{Desired, Found, Leaf, Observed, Pair, Refusal, Seen, Spec, Step};
 use super::{Certificate, Profile, Reason, due};
 use crate::Next;
+use crate::health::Finding;
 
 /// Returns the next step: the CA comes first, then keys, then certificates.
 ///
@@ -18,31 +19,31 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     plan(desired, observed).unwrap_or_else(Next::Refuse)
 }
 
-/// Returns a message for each difference on the hosts that answered, such as "a: server certificate expires on 2027-02-03".
-pub fn drift(desired: &Desired, observed: &Observed) -> Vec<String> {
+/// Returns the differences on the hosts that answered, such as "a: server certificate expires on 2027-02-03".
+pub fn drift(desired: &Desired, observed: &Observed) -> Vec<Finding> {
     let Ok(Some((_, ca))) = ca(desired, observed) else {
-        return vec!["the CA is missing or unreadable, or it differs between hosts".to_owned()];
+        return vec![Finding::new("the CA is missing or unreadable, or it differs between hosts")];
     };
-    let mut sentences = Vec::new();
+    let mut found = Vec::new();
     for (host, spec, seen) in specified(desired, observed) {
         if !has_ca(spec, seen) {
-            sentences.push(format!("{host}: the CA is missing"));
+            found.push(Finding::on(host, "the CA is missing"));
         }
         for (name, profile) in &spec.leaves {
             let pair = leaf(seen, name);
             match &pair.key {
-                Found::Absent => sentences.push(format!("{host}: {name} key is missing")),
+                Found::Absent => found.push(Finding::on(host, format!("{name} key is missing"))),
                 Found::Broken(why) => {
-                    sentences.push(format!("{host}: {name} key cannot be read: {why}"));
+                    found.push(Finding::on(host, format!("{name} key cannot be read: {why}")));
                 }
                 Found::Is(_) => {}
             }
             if let Some(reason) = reason(profile, &pair, ca, observed) {
-                sentences.push(format!("{host}: {name} certificate {reason}"));
+                found.push(Finding::on(host, format!("{name} certificate {reason}")));
             }
         }
     }
-    sentences
+    found
 }
 
 fn plan(desired: &Desired, observed: &Observed) -> Result<Next<Step, Refusal>, Refusal> {
@@ -290,8 +291,13 @@ mod tests {
     #[test]
     fn reports_drift() {
         let (ca, other) = (Ca::new("ca"), Ca::new("ca"));
-        let drift =
-            |hosts: &str| drift(&desired("a b -c"), &Fleet::of(hosts, &ca, &other).observed());
+        let drift = |hosts: &str| {
+            crate::health::Findings(drift(
+                &desired("a b -c"),
+                &Fleet::of(hosts, &ca, &other).observed(),
+            ))
+            .lines()
+        };
         assert_eq!(drift("a:Al b:Al c:Cl"), [""; 0]);
         assert_eq!(
             drift("a:Ao b:k c:C"),

@@ -104,7 +104,7 @@ impl State {
         };
         let refused = |why: String| {
             let path = text(&request.path);
-            Status::failed_precondition(format!("{path} cannot be restored: {why}"))
+            Status::data_loss(format!("{path} cannot be restored: {why}"))
         };
         let mut content = read(&request.path)?;
         if is_encrypted(&content) {

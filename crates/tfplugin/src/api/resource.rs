@@ -20,6 +20,9 @@ use crate::path::Path;
 pub trait Resource: Send + Sync + Sized + 'static {
     /// The full type name: `ha_etcd_cluster`.
     const NAME: &'static str;
+    /// True if the steps that [`Resource::plan`] lists include all restarts. A step for each changed attribute that
+    /// [`restarts`](crate::schema::Rules::restarts) something is then added only to a plan without steps.
+    const LISTS_RESTARTS: bool = false;
     /// The schema version of the stored object. Increase it when old states need [`Resource::upgrade`].
     const VERSION: i64 = 0;
     /// The version of the stored identity.

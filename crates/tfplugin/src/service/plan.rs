@@ -112,8 +112,7 @@ impl<P: Provider> Shared<P> {
             change.replace.dedup();
             if !change.replace.is_empty() {
                 change.diags.extend(resource.protects(prior));
-            } else if !change.steps.iter().any(|it| it.starts_with("restart ")) {
-                // Add generic restart steps only if the resource has not listed its own, which name the hosts.
+            } else if change.steps.is_empty() || !resource.lists_restarts() {
                 change.steps.splice(0..0, plan::restarts(&changes));
             }
         }

@@ -26,7 +26,7 @@ use tonic::Status;
 pub(crate) use self::objects::Objects;
 pub(crate) use self::programs::Programs;
 pub(crate) use self::proxy::PROXY;
-use crate::actions::etcd;
+use crate::actions::etcd_client;
 use crate::actions::machines::{self, Hosts, SimulatedPrograms};
 
 /// The address of the etcd host.
@@ -42,7 +42,7 @@ pub(crate) type Machines = machines::Machines<Programs>;
 
 /// Creates the CA and server certificate of an etcd member on a host. Returns the CA in PEM; each call creates a new CA.
 pub(crate) fn make_etcd(host: &FakeHost) -> String {
-    let home = etcd::ca("store");
+    let home = etcd_client::ca("store");
     host.wipe(&home);
     host.make_directory(&home);
     let ca = host.make_ca(&home, "etcd-ca");
@@ -107,7 +107,7 @@ impl SimulatedPrograms for Programs {
         if (at, address) == (ETCD, CLIENTS) {
             let (near, far) = tokio::io::duplex(PIPE);
             let read = |path: &str| machines.host(at).file(path).unwrap_or_default();
-            let home = etcd::ca("store");
+            let home = etcd_client::ca("store");
             let own = identity(
                 &read(&format!("{home}/ca.crt")),
                 &read(CERTIFICATE),

@@ -6,7 +6,7 @@ use host::HostError;
 use super::Restore;
 use super::notices::{LATEST, SKIPPED, now};
 use super::selection::{Candidates, Location, named};
-use super::verification::{Verified, damage};
+use super::verification::Verified;
 use crate::actions::backup::message;
 
 /// The maximum number of snapshots that `latest` tries. Each attempt reads a whole snapshot.
@@ -58,9 +58,9 @@ impl Restore<'_, '_> {
                 }
                 Err(error) => error,
             };
-            let Some(why) = damage(&error) else { return Err(error) };
+            let HostError::Damaged { reason: why, .. } = error else { return Err(error) };
             tracing::warn!(snapshot = manifest.name, reason = why, "the snapshot is damaged");
-            damaged.push((manifest.name.as_str(), why.to_owned()));
+            damaged.push((manifest.name.as_str(), why));
         }
         let reasons: Vec<_> = damaged.iter().map(|(name, why)| format!("{name}: {why}")).collect();
         Err(self.failed(&format!(

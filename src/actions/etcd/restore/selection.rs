@@ -11,9 +11,6 @@ use planner::health::{CommonCause, Unusable};
 use crate::actions::backup::{Stored, stored, stored_in};
 use crate::engine::Fleet;
 
-/// The reason that a listing gives for a data file without a manifest.
-const NO_MANIFEST: &str = "it has no manifest";
-
 /// The reason why `latest` skips a snapshot although it is intact.
 const UNDER_ALARM: &str = "it was taken while etcd had a CORRUPT alarm, so it is restored only if `restore.snapshot` names it";
 
@@ -169,7 +166,9 @@ pub(super) fn named(found: Stored, name: &str) -> Result<Option<(String, Manifes
         time_in(snapshot).is_some() && extension.and_then(Compression::before_end).is_some()
     };
     let mut unusable = found.unverified.iter().map(|(snapshot, (_, why))| (snapshot.as_str(), why));
-    match unusable.find(|(it, why)| *it == name || has_file(it) && *why != NO_MANIFEST) {
+    match unusable
+        .find(|(it, _)| *it == name || has_file(it) && !found.without_manifest.contains(*it))
+    {
         Some((snapshot, why)) => Err(format!("{snapshot} is not a verified snapshot: {why}")),
         None => Ok(None),
     }
@@ -250,7 +249,9 @@ mod tests {
 
     #[test]
     fn refuses_file_of_damaged_snapshot() {
-        let found = || listing(&[100], &[(200, "it has 4 bytes instead of 5"), (300, NO_MANIFEST)]);
+        let unusable = [(200, "it has 4 bytes instead of 5"), (300, "it has no manifest")];
+        let found =
+            || Stored { without_manifest: [name(300)].into(), ..listing(&[100], &unusable) };
         let check = |wanted: &str| named(found(), wanted).map(|it| it.map(|it| it.1.name));
         let file = |at| format!("{}.db.zst", name(at));
         assert_eq!(check(&name(100)), Ok(Some(name(100))));
@@ -258,7 +259,7 @@ mod tests {
         for wanted in [name(200), file(200), format!("{}.0123456789abcdef.db", name(200))] {
             assert!(check(&wanted).unwrap_err().ends_with("4 bytes instead of 5"), "{wanted}");
         }
-        assert!(check(&name(300)).unwrap_err().ends_with(NO_MANIFEST));
+        assert!(check(&name(300)).unwrap_err().ends_with("it has no manifest"));
         assert_eq!(check(&file(300)), Ok(None));
         assert_eq!(check("etcd-snapshot-a-1764381600.zip"), Ok(None));
     }

@@ -9,21 +9,11 @@ use planner::etcd::restore::verified_snapshot_path;
 
 use super::Restore;
 
-/// The words with which the agent reports that the content of a snapshot is damaged, as opposed to a full disk or a failed download.
-/// All these errors have the same status code.
-const DAMAGE: [&str; 2] = [" cannot be restored: ", " is damaged"];
-
 /// A snapshot that a host has verified and unpacked.
 pub(super) struct Verified {
     /// The fleet key of that host.
     pub(super) key: String,
     pub(super) reply: UnpackSnapshotReply,
-}
-
-/// Returns the reason if the error says that the content of a snapshot is damaged.
-pub(super) fn damage(error: &HostError) -> Option<&str> {
-    let HostError::Failed { reason, .. } = error else { return None };
-    DAMAGE.iter().any(|it| reason.contains(it)).then_some(reason.as_str())
 }
 
 impl Restore<'_, '_> {

@@ -16,6 +16,7 @@ use tfplugin::value::{Datum, Value};
 
 use super::model::complete;
 use super::*;
+use crate::engine::ApprovedChanges;
 use crate::provider::tests::{USUAL, client};
 use crate::shared::host_resource::OnHosts;
 use crate::tests::plans::{self, edited, expect, planned};
@@ -142,7 +143,7 @@ async fn reported_with(prior: Option<&Json>, edit: &Json, private: PrivateState)
     let (config, prior) = (control_plane(edit), prior.map(applied));
     let (diags, change) = Box::pin(planned(&OnHosts(ControlPlane), &config, prior, private)).await;
     let Some(change) = change else { return Reported { diags, ..Reported::default() } };
-    let approved = change.private.approved;
+    let approved = change.private.common.approved;
     Reported { diags, steps: change.steps, approved, planned: change.planned }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use formats::backup::{Activity, Failure, Settings, activity_path, metrics_path};
+use planner::health::{About, Finding};
 use serde_json::{Value as Json, json};
 use testkit::hosts::{self, FakeHost};
 use tfplugin::api::erase_resource;
@@ -116,15 +117,14 @@ async fn predicts_drills() {
     let start = "start the backup service on a, b, c with the current settings";
     let first = "take a snapshot and run a restore drill on a";
     let again = "take a snapshot and run a restore drill on b: its last drill failed";
-    let check = async |before: Json, drift: &[&str], edit: Json, expected: &[&str]| {
+    let check = async |before: Json, drift: &[Finding], edit: Json, expected: &[&str]| {
         assert_eq!(reported(Some((before, drift)), edit.clone()).await, expected, "{edit}");
     };
     check(json!({}), &[], drills(), &[write, start, first]).await;
     check(drills(), &[], json!({"restore_drill": {"schedule": "@daily"}}), &[write, start]).await;
-    check(drills(), &[FAILED], drills(), &[again]).await;
-    check(drills(), &[FAILED], json!({}), &[write, start]).await;
-    let damaged = format!("{FAILED}: x is not a usable snapshot");
-    check(drills(), &[damaged.as_str()], drills(), &[again]).await;
+    let failed = [Finding::on("b", "x is not a usable snapshot").about(About::Drill)];
+    check(drills(), &failed, drills(), &[again]).await;
+    check(drills(), &failed, json!({}), &[write, start]).await;
     let encrypted = json!({"encryption": {"recipients": [RECIPIENT]}});
     check(json!({}), &[], encrypted, &[write, "take a snapshot on a", start]).await;
 }

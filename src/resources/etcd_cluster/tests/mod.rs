@@ -14,6 +14,7 @@ use tfplugin::value::Datum;
 
 use super::model::complete;
 use super::*;
+use crate::engine::ApprovedChanges;
 use crate::shared::host_resource::{OnHosts, protects};
 use crate::tests::plans::{self, edited, expect, planned};
 
@@ -59,7 +60,7 @@ async fn reported(prior: Option<&Json>, edit: &Json, private: PrivateState) -> R
     let (config, prior) = (cluster(edit), prior.map(applied));
     let (diags, change) = planned(&OnHosts(EtcdCluster), &config, prior, private).await;
     let Some(change) = change else { return Reported { diags, ..Reported::default() } };
-    Reported { diags, steps: change.steps, approved: change.private.approved }
+    Reported { diags, steps: change.steps, approved: change.private.common.approved }
 }
 
 /// Returns the error that a plan shows for a refusal.

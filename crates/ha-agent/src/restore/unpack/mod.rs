@@ -77,7 +77,7 @@ fn answer(
             Ok(UnpackSnapshotReply { age_header: header.into(), ..UnpackSnapshotReply::default() })
         }
         Err(Stop::Unusable(why)) => {
-            Err(AgentError::Refused(format!("{from} cannot be restored: {why}")))
+            Err(AgentError::Damaged(format!("{from} cannot be restored: {why}")))
         }
         Err(Stop::Host(error)) => Err(error),
     }

@@ -21,6 +21,10 @@ pub trait AnyResource<C>: Send + Sync {
     fn schema(&self) -> &Schema;
     /// Returns the schema of the resource's identity, if it has one.
     fn identity(&self) -> Option<&Schema>;
+    /// Returns [`Resource::LISTS_RESTARTS`].
+    fn lists_restarts(&self) -> bool {
+        false
+    }
     /// Validates a configuration.
     fn validate(&self, config: &Datum) -> Diagnostics;
     /// Returns errors if the object is protected against deletion.
@@ -80,6 +84,10 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
 
     fn identity(&self) -> Option<&Schema> {
         self.identity.as_ref()
+    }
+
+    fn lists_restarts(&self) -> bool {
+        R::LISTS_RESTARTS
     }
 
     fn validate(&self, config: &Datum) -> Diagnostics {

@@ -1,17 +1,31 @@
-//! Client access to a cluster: the addresses of its members, and short-lived client certificates.
+//! The knowledge of an etcd cluster that its users need: the addresses of its members, the paths on its hosts, and client certificates.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use clients::etcd::Credentials;
+use formats::consumers::Consumers;
 use planner::etcd::ClusterName;
 use planner::health::Unusable;
 
-use super::layout::ca;
+use super::host_state::Journal;
 use crate::actions::Issued;
 use crate::actions::signing::Issuer;
 use crate::engine::Fleet;
+use crate::engine::record::Claim;
+
+/// The resource kind in the records on hosts.
+pub const KIND: &str = "etcd_cluster";
+
+/// The name of a member's server certificate.
+pub(super) const SERVER: &str = "server";
+
+impl Journal for Consumers {
+    fn name(claim: &Claim) -> String {
+        Self::record(&claim.name)
+    }
+}
 
 /// The information that a client needs to connect to a cluster.
 #[derive(Clone, Debug)]
@@ -43,4 +57,34 @@ pub async fn issue(
 pub(super) async fn credentials(fleet: &Fleet, access: &Access) -> Option<Credentials> {
     let issued = issue(fleet, access, "provider", Duration::from_mins(10)).await.ok()?;
     Credentials::new(&access.ca, &issued.certificate, &issued.key).ok()
+}
+
+/// Returns the directory that holds the keys and certificates of a cluster.
+pub(super) fn certificates(cluster: &str) -> String {
+    format!("/etc/etcd-{cluster}")
+}
+
+/// Returns the directory of the cluster's CA.
+pub(super) fn ca(cluster: &str) -> String {
+    format!("{}/ca", certificates(cluster))
+}
+
+/// The paths of the TLS files with which a client on a member's host connects to that member.
+pub(super) struct ClientFiles {
+    /// The bundle of trusted CAs.
+    pub(super) ca: String,
+    /// The member's server certificate, which is also valid as a client certificate.
+    pub(super) certificate: String,
+    /// The key of that certificate.
+    pub(super) key: String,
+}
+
+/// Returns the TLS files for a client on a member's host.
+pub(super) fn client_files(cluster: &str) -> ClientFiles {
+    let file = |name: &str, end| format!("{}/{name}.{end}", certificates(cluster));
+    ClientFiles {
+        ca: file("ca", "crt"),
+        certificate: file(SERVER, "crt"),
+        key: file(SERVER, "key"),
+    }
 }

@@ -1,0 +1,144 @@
+//! The differences that a refresh finds, and that the next apply repairs.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// One difference. Its `Display` is a line of the attribute `drift`. A plan decides by `host` and `about`, never by the text.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Finding {
+    /// The name of the host or member. `None` for a finding about the whole resource.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// The description, without the host.
+    pub text: String,
+    /// The subject.
+    pub about: About,
+}
+
+/// The subject of a finding, as far as a plan has to tell findings apart. The names are stored in private state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum About {
+    /// Files, settings, services or data whose repair changes no output.
+    Deployment,
+    /// The host has no record of the resource, so its services cannot be checked.
+    NoRecord,
+    /// An unfinished rotation of a CA, whose repair may change the CA's outputs.
+    CaRotation,
+    /// Keys whose repair may seal the recovery bundle again.
+    Bundle,
+    /// A retired CA that aggregated API servers still accept.
+    RetiredCa,
+    /// A missing role binding of the administrators.
+    Binding,
+    /// A missing or unusable snapshot, which a new snapshot repairs.
+    Snapshot,
+    /// A failed restore drill.
+    Drill,
+    /// A backup agent of another provider version.
+    Agent,
+    /// A disk for snapshots that is not mounted. No step repairs that.
+    Disk,
+    /// A finding of another provider version, which may have any subject.
+    #[serde(other)]
+    Unknown,
+}
+
+impl Finding {
+    /// Creates a finding about the deployment of the whole resource.
+    pub fn new(text: impl fmt::Display) -> Self {
+        Self { host: None, text: text.to_string(), about: About::Deployment }
+    }
+
+    /// Creates a finding about the deployment on one host.
+    pub fn on(host: impl fmt::Display, text: impl fmt::Display) -> Self {
+        Self { host: Some(host.to_string()), ..Self::new(text) }
+    }
+
+    /// Sets the subject.
+    #[must_use]
+    pub fn about(self, about: About) -> Self {
+        Self { about, ..self }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.host.iter().try_for_each(|host| write!(f, "{host}: "))?;
+        f.write_str(&self.text)
+    }
+}
+
+/// The findings of the last refresh of a resource.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Findings(pub Vec<Finding>);
+
+impl Findings {
+    /// Returns the findings that belong to a state with this `drift`. An apply empties `drift`, and earlier provider versions stored only
+    /// `drift`.
+    #[must_use]
+    pub fn behind(self, drift: &[String]) -> Self {
+        if self.lines() == drift {
+            return self;
+        }
+        Self(drift.iter().map(|it| Finding::new(it).about(About::Unknown)).collect())
+    }
+
+    /// Returns the value of `drift`.
+    pub fn lines(&self) -> Vec<String> {
+        self.0.iter().map(ToString::to_string).collect()
+    }
+
+    /// Returns true if there is no finding.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns true if a finding has this subject.
+    pub fn has(&self, about: About) -> bool {
+        self.0.iter().any(|it| it.about == about)
+    }
+
+    /// Returns true if a finding has this subject, or an unknown one.
+    pub fn may_have(&self, about: About) -> bool {
+        self.has(about) || self.has(About::Unknown)
+    }
+
+    /// Lists the hosts that have a finding with this subject.
+    pub fn hosts(&self, about: About) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(move |it| it.about == about).filter_map(|it| it.host.as_deref())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn guesses_no_subject_from_drift() {
+        let found = Findings(vec![Finding::on("a", "it failed").about(About::Drill)]);
+        assert_eq!(found.clone().behind(&["a: it failed".to_owned()]), found);
+        assert!(found.hosts(About::Drill).eq(["a"]) && !found.may_have(About::Bundle));
+        assert!(found.clone().behind(&[]).is_empty());
+
+        let released = Findings::default().behind(&found.lines());
+        assert_eq!(released.lines(), found.lines());
+        assert!(!released.has(About::Drill) && released.may_have(About::Bundle));
+    }
+
+    #[test]
+    fn reads_subject_of_later_version() {
+        let stored =
+            r#"[{"host":"a","text":"x","about":"ca_rotation"},{"text":"y","about":"weather"}]"#;
+        let found: Findings = serde_json::from_str(stored).unwrap();
+        assert_eq!(
+            found.0,
+            [
+                Finding::on("a", "x").about(About::CaRotation),
+                Finding::new("y").about(About::Unknown)
+            ]
+        );
+    }
+}

@@ -1,0 +1,37 @@
+//! A typed view of the configuration in a load balancer's record.
+
+use std::net::IpAddr;
+
+use planner::load_balancer::Engine;
+use serde::Deserialize;
+
+use crate::actions::Recorded;
+use crate::engine::record::view;
+
+/// The attributes that are read without a Terraform state.
+#[derive(Default, Deserialize)]
+pub(super) struct Applied {
+    engine: Option<String>,
+    virtual_ip: Option<VirtualIp>,
+}
+
+#[derive(Deserialize)]
+struct VirtualIp {
+    /// The address with its prefix length.
+    address: String,
+}
+
+impl Applied {
+    /// Reads the record of a host. Without one, the attributes have their defaults.
+    pub(super) fn of(recorded: &Recorded) -> Self {
+        recorded.record().and_then(|it| view(&it.applied)).unwrap_or_default()
+    }
+
+    pub(super) fn engine(&self) -> Engine {
+        if self.engine.as_deref() == Some("nginx") { Engine::Nginx } else { Engine::Haproxy }
+    }
+
+    pub(super) fn virtual_ip(&self) -> Option<IpAddr> {
+        self.virtual_ip.as_ref()?.address.split('/').next()?.parse().ok()
+    }
+}

@@ -1,0 +1,46 @@
+//! The part of the private state that all resources on hosts have, and what a plan and an apply conclude from it.
+
+use planner::health::{About, Finding, Findings};
+use serde::{Deserialize, Serialize};
+
+use super::HostResource;
+use crate::engine::ApprovedChanges;
+use crate::shared::host_key_pins::HostKeyPins;
+
+/// The common fields. Each resource flattens them into its own private state.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct CommonPrivate {
+    /// The destructive steps that the plan showed.
+    #[serde(rename = "announced", default)]
+    pub(crate) approved: ApprovedChanges,
+    /// The SSH host keys that were trusted on first use, by host location.
+    #[serde(rename = "pins")]
+    pub(crate) host_key_pins: HostKeyPins,
+    /// The findings of the last refresh, from which `drift` was written.
+    #[serde(default, skip_serializing_if = "Findings::is_empty")]
+    pub(crate) findings: Findings,
+}
+
+/// Returns the destructive steps that a create or an update may perform. There are none if the plan did not understand `drift`.
+pub(super) fn approved<R: HostResource>(
+    mut private: R::Private,
+    prior: Option<&R::Model>,
+    planned: &R::Model,
+) -> ApprovedChanges {
+    let common = R::common(&mut private);
+    if common.findings.has(About::Unknown) {
+        return ApprovedChanges::default();
+    }
+    R::approve_always(&mut common.approved, prior, planned);
+    common.approved.clone()
+}
+
+/// Returns one step for each finding. The planners cannot predict the repair of a failed service, such as a start or a restart, and an
+/// empty list would tell a reviewer that the apply does nothing.
+pub(super) fn repair_steps<R: HostResource>(state: &R::Model, findings: &Findings) -> Vec<String> {
+    let step = |finding: &Finding| {
+        let names_host = R::hosts(state).any(|it| Some(it.key) == finding.host.as_deref());
+        if names_host { format!("repair {finding}") } else { format!("repair: {finding}") }
+    };
+    findings.0.iter().map(step).collect()
+}
