@@ -1,6 +1,6 @@
 //! Faults of a load balancer and of its backends, while clients send 50 requests a second.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use harness::engine::Engine;
 use harness::load::{Lap, Load};
@@ -11,7 +11,7 @@ use super::moves::Moves;
 
 const BOTH: [usize; 2] = [0, 1];
 
-/// The time limit to detect a failed backend. A health check needs 1.2 s; the rest is a margin for a machine that two labs share.
+/// The time limit to detect a failed backend. The monitor needs 1.7 s; the rest is a margin for a machine that two labs share.
 pub(crate) const DETECTION: Duration = Duration::from_millis(2500);
 
 /// The time limit of a failover. Another node takes over after 1 s on an idle machine.
@@ -78,8 +78,13 @@ pub(crate) fn etcd_pauses(on: &Front, load: &Load) {
 
 fn a_server_freezes(on: &Front, load: &Load) {
     is_back(on, 0);
-    let lap = during(load, "a server is frozen", || on.servers.freeze(&on.lab, 0));
-    assert!(lap.failed <= 6 && !lap.has_waited() && lap.until < DETECTION, "{lap:?}");
+    // The lap begins before the SSH login that sends the signal.
+    let (began, mut login) = (Instant::now(), Duration::ZERO);
+    let lap = during(load, "a server is frozen", || {
+        on.servers.freeze(&on.lab, 0);
+        login = began.elapsed();
+    });
+    assert!(lap.failed <= 6 && !lap.has_waited() && lap.until < login + DETECTION, "{lap:?}");
     on.servers.thaw(&on.lab, 0);
     is_back(on, 0);
 }
