@@ -26,8 +26,12 @@ const ANSWER_LIMIT: Duration = Duration::from_millis(500);
 /// The timeout of a connection to the Service, and the pause between two of them.
 const PROBE_TIME: Duration = Duration::from_secs(1);
 
-/// The number of equal results in a row that changes the answer. One of the Service's pods may be on this host, or on a dead one.
-const ENOUGH: u8 = 4;
+/// The number of successes in a row after which the answer is yes. One of the Service's pods may be on this host.
+const SUCCESSES: u8 = 4;
+
+/// The number of failures in a row after which the answer is no again. While a host reboots, its pod fails every second probe of the
+/// other hosts, and that is when their answer counts.
+const FAILURES: u8 = 20;
 
 /// A directory that exists only on a node. Any other host would send the probes to its default gateway.
 const PODS: &str = "/var/lib/kubelet/pods";
@@ -87,7 +91,7 @@ async fn probe(service: SocketAddr, reaches: &Cell<bool>) {
         let is_reached = Path::new(PODS).exists()
             && matches!(timeout(PROBE_TIME, TcpStream::connect(service)).await, Ok(Ok(_)));
         against = if is_reached == reaches.get() { 0 } else { against + 1 };
-        if ENOUGH <= against {
+        if against == if is_reached { SUCCESSES } else { FAILURES } {
             reaches.set(is_reached);
             against = 0;
             let verb = if is_reached { "reaches" } else { "no longer reaches" };
