@@ -145,8 +145,6 @@ fn stacked() -> Option<Vec<String>> {
     ] {
         rows.push(row(what, &trial.inject(fault, role, FAULT)[0]));
     }
-    let [holder, _] = trial.inject(Fault::PowerLoss, Role::VirtualIp, LONG_FAULT);
-    rows.push(row("the holder of the virtual IP loses power", &holder));
     Some(rows)
 }
 
@@ -163,7 +161,7 @@ fn nodes() -> Option<Vec<String>> {
     let ([direct, pod], [proxied, _]) = (on.run_pod("w1", 3), on.run_pod("w2", 4));
     let (topology, readiness) = (on.topology(&THREE, &THREE), on.readiness());
     let mut trial = Trial::with_places(&topology, std::slice::from_ref(&pod));
-    let default = trial.inject(Fault::PowerLoss, Role::Follower, LONG_FAULT)[0].inside[0].clone();
+    let [first, _] = trial.inject(Fault::PowerLoss, Role::Follower, LONG_FAULT);
     drop(trial);
 
     on.configure(&THREE, &[], &format!("{arguments}\nservice_through_load_balancer = true"));
@@ -198,17 +196,18 @@ fn nodes() -> Option<Vec<String>> {
         "a pod, with the Service through the load balancers",
     ];
     for (index, clients) in names.into_iter().enumerate() {
-        let worse = others
-            .iter()
-            .map(|it| &it[index])
-            .max_by(|a, b| a.pauses.watches.total_cmp(&b.pauses.watches))?;
+        // Clients may have had no connection to the lost host, so failed writes count first.
+        let all = others.iter().map(|it| &it[index]).chain((index == 0).then_some(&first.lap));
+        let worse = all.max_by(|a, b| {
+            a.failed.cmp(&b.failed).then(a.pauses.watches.total_cmp(&b.pauses.watches))
+        })?;
         rows.extend([
             line(clients, "none", &calm[index]),
             line("", "the holder of the virtual IP", &holder[index]),
             line("", "another", worse),
         ]);
     }
-    rows.push(line("a pod, with the default Service", "another", &default));
+    rows.push(line("a pod, with the default Service", "another", &first.inside[0]));
     Some(rows)
 }
 
