@@ -28,7 +28,7 @@ impl Journal for Consumers {
 }
 
 /// The information that a client needs to connect to a cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Access {
     /// The cluster name, which is part of the paths on its hosts.
     pub name: ClusterName,

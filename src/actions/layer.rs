@@ -8,7 +8,7 @@ use super::{backup, control_plane, etcd, load_balancer, node_pool};
 use crate::engine::Fleet;
 
 /// A resource that runs services on hosts.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Layer {
     /// An etcd cluster.
     Etcd(etcd::Access),

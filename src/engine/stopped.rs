@@ -68,6 +68,16 @@ pub enum Stopped {
 }
 
 impl Stopped {
+    /// Returns the error of the host that has stopped the run, if there is one.
+    pub fn host_error(&self) -> Option<&HostError> {
+        match self {
+            Self::Locked(source) | Self::StateUnknown(source) | Self::Host { source, .. } => {
+                Some(source)
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the planner's refusal, if the run was stopped by a refusal of type `R`.
     pub fn refusal<R: Error + 'static>(&self) -> Option<&R> {
         match self {

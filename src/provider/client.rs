@@ -18,6 +18,7 @@ use super::settings::Settings;
 use super::unresolved::{Named, Unknown, Unresolved};
 use crate::shared::health::REQUIRE_HEALTHY;
 use crate::shared::inventory::Inventory;
+use crate::shared::recent_checks::RecentChecks;
 
 /// The resolved provider configuration. Each part can be unknown until apply, independently of the others.
 #[derive(Debug)]
@@ -30,6 +31,8 @@ pub struct Client {
     pub(crate) requires_health: bool,
     /// Local inventory in which resources are saved for the `status` and `support` commands. `None` if nothing is saved.
     pub(crate) inventory: Option<Inventory>,
+    /// The health checks of the refreshes so far.
+    pub(crate) checks: RecentChecks,
     dns: Result<Option<Rfc2136>, Unresolved>,
     recovery_identity: Result<Option<Secret<String>>, Unresolved>,
     connections: Connections,
@@ -57,6 +60,7 @@ impl Client {
                 !["0", "false", "no", "off"].contains(&it.trim().to_lowercase().as_str())
             }),
             inventory: None,
+            checks: RecentChecks::default(),
             artifacts: Artifacts::read(&settings.artifacts, environment, &mut reported),
             dns: Rfc2136::read(&settings.dns, environment, &mut reported),
             recovery_identity: reader.finish(&mut reported).map(|()| identity),

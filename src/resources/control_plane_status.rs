@@ -73,31 +73,36 @@ impl DataSource for ControlPlaneStatus {
         context: &Context,
     ) -> Result<api::Answer<ControlPlaneStatusModel>, Diagnostics> {
         let by = deadline(context);
-        let report = match open(&model.control_plane, &Path::root("control_plane"), client) {
-            Ok((access, fleet)) => {
-                let layer = Layer::ControlPlane(access.clone());
-                let (report, health) =
-                    tokio::join!(status(&fleet, &access, by), layer.check(&fleet, by));
-                (model.tolerated_failures, model.problems) = attributes(&health);
-                report
-            }
-            Err(Unresolved::Unknown(unknown)) => {
-                let report = unobserved(&model.control_plane);
-                update_state(&mut model, report);
-                let detail = format!("{unknown} is known only after apply.");
-                (model.tolerated_failures, model.problems) =
-                    (0.into(), vec![detail.clone()].into());
-                let warning =
-                    Diagnostic::warning("The control plane status is not available yet", detail);
-                return Ok(api::Answer { value: model, diags: warning.into() });
-            }
-            Err(Unresolved::Invalid(error)) => return Err(error.into()),
-        };
+        let (report, is_reported) =
+            match open(&model.control_plane, &Path::root("control_plane"), client) {
+                Ok((access, fleet)) => {
+                    let layer = Layer::ControlPlane(access.clone());
+                    let (report, checked) = tokio::join!(
+                        status(&fleet, &access, by),
+                        client.checks.take_or_check(&layer, &fleet, by)
+                    );
+                    (model.tolerated_failures, model.problems) = attributes(&checked.health);
+                    (report, checked.is_reported)
+                }
+                Err(Unresolved::Unknown(unknown)) => {
+                    let report = unobserved(&model.control_plane);
+                    update_state(&mut model, report);
+                    let detail = format!("{unknown} is known only after apply.");
+                    (model.tolerated_failures, model.problems) =
+                        (0.into(), vec![detail.clone()].into());
+                    let warning = Diagnostic::warning(
+                        "The control plane status is not available yet",
+                        detail,
+                    );
+                    return Ok(api::Answer { value: model, diags: warning.into() });
+                }
+                Err(Unresolved::Invalid(error)) => return Err(error.into()),
+            };
         let failures =
             report.nodes.iter().filter_map(|(key, it)| Some((key, it.trouble.as_ref()?)));
         let title =
             |hosts: &str| format!("The control plane on {hosts} is unreachable or not ready");
-        let diags = unusable_hosts::warnings(failures, title).collect();
+        let diags = unusable_hosts::warnings(failures, title).filter(|_| !is_reported).collect();
         update_state(&mut model, report);
         Ok(api::Answer { value: model, diags })
     }

@@ -78,13 +78,15 @@ impl DataSource for EtcdStatus {
         context: &Context,
     ) -> Result<api::Answer<EtcdStatusModel>, Diagnostics> {
         let by = deadline(context);
-        let report = match open(&model.cluster, &Path::root("cluster"), client) {
+        let (report, is_reported) = match open(&model.cluster, &Path::root("cluster"), client) {
             Ok((access, fleet)) => {
                 let layer = Layer::Etcd(access.clone());
-                let (report, health) =
-                    tokio::join!(status(&fleet, &access, by), layer.check(&fleet, by));
-                (model.tolerated_failures, model.problems) = attributes(&health);
-                report
+                let (report, checked) = tokio::join!(
+                    status(&fleet, &access, by),
+                    client.checks.take_or_check(&layer, &fleet, by)
+                );
+                (model.tolerated_failures, model.problems) = attributes(&checked.health);
+                (report, checked.is_reported)
             }
             Err(Unresolved::Unknown(unknown)) => {
                 let report = unobserved(&model.cluster);
@@ -100,7 +102,7 @@ impl DataSource for EtcdStatus {
         let failures =
             report.members.iter().filter_map(|(key, it)| Some((key, it.trouble.as_ref()?)));
         let title = |hosts: &str| format!("The status of etcd on {hosts} is missing or incomplete");
-        let diags = unusable_hosts::warnings(failures, title).collect();
+        let diags = unusable_hosts::warnings(failures, title).filter(|_| !is_reported).collect();
         update_state(&mut model, report);
         Ok(api::Answer { value: model, diags })
     }

@@ -91,13 +91,16 @@ impl DataSource for LoadBalancerStatus {
         // Stop before the deadline: exceeding it would be an error, and this data source must not fail.
         let limit = context.remaining() * 9 / 10;
         let layer = Layer::LoadBalancer(name.clone());
-        let (report, health) =
-            tokio::join!(status(&fleet, &name, &id, limit), layer.check(&fleet, deadline(context)));
-        (model.tolerated_failures, model.problems) = attributes(&health);
+        let (report, checked) = tokio::join!(
+            status(&fleet, &name, &id, limit),
+            client.checks.take_or_check(&layer, &fleet, deadline(context))
+        );
+        (model.tolerated_failures, model.problems) = attributes(&checked.health);
         let failures =
             report.nodes.iter().filter_map(|(key, it)| Some((key, it.trouble.as_ref()?)));
         let title = |hosts: &str| format!("The load balancer on {hosts} is unreachable");
-        let diags = unusable_hosts::warnings(failures, title).collect();
+        let diags =
+            unusable_hosts::warnings(failures, title).filter(|_| !checked.is_reported).collect();
         update_state(&mut model, report);
         Ok(api::Answer { value: model, diags })
     }

@@ -31,7 +31,7 @@ pub(crate) fn explain(
     unusable: &UnusableHosts,
     saved: &str,
 ) -> Diagnostic {
-    let diag = with_causes(Diagnostic::error(summary, stopped), unusable);
+    let diag = with_causes(Diagnostic::error(summary, stopped), stopped.host_error(), unusable);
     match stopped {
         Stopped::Refused(_) => diag.hint(saved),
         Stopped::PreflightFailed(_) | Stopped::Disconnected(_) | Stopped::NewMachinesUnusable(_) => {

@@ -276,7 +276,7 @@ pub(crate) fn untested_connection_warning(
 ) -> Diagnostic {
     let warning =
         Diagnostic::warning("New connection settings were saved but could not be tested", stopped);
-    with_causes(warning, unusable)
+    with_causes(warning, stopped.host_error(), unusable)
         .hint("Once the hosts are reachable, the next plan shows any remaining changes.")
 }
 

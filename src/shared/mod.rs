@@ -22,6 +22,7 @@ pub(crate) mod node_hosts;
 pub(crate) mod pem;
 pub(crate) mod placeholders;
 pub(crate) mod programs;
+pub(crate) mod recent_checks;
 pub(crate) mod recipient;
 pub(crate) mod recorded_config;
 pub(crate) mod secret_environment;

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use host::HostError;
 use planner::health::{CommonCause, Unusable};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 
 use crate::actions::shown_key;
+use crate::engine::unusable;
 
 /// The failures of hosts, by fleet key.
 pub(crate) type UnusableHosts = BTreeMap<String, Unusable>;
@@ -32,10 +34,14 @@ pub(crate) fn skipped(object: &str, failures: &UnusableHosts) -> Diagnostics {
     warnings(failures, |hosts| format!("{object}: the apply could not use {hosts}")).collect()
 }
 
-/// Appends the causes that the error of a run does not state yet.
-pub(crate) fn with_causes(error: Diagnostic, failures: &UnusableHosts) -> Diagnostic {
-    let mut causes = group(failures);
-    causes.retain(|it| !error.detail().contains(&it.reason.cause));
+/// Appends the causes to the error of a run, except for the cause of `stated`, the host error that the message already shows.
+pub(crate) fn with_causes(
+    error: Diagnostic,
+    stated: Option<&HostError>,
+    failures: &UnusableHosts,
+) -> Diagnostic {
+    let (stated, mut causes) = (stated.map(|it| unusable(it).cause), group(failures));
+    causes.retain(|it| Some(&it.reason.cause) != stated.as_ref());
     let paragraph = |it: &CommonCause| format!("{} cannot be used: {}.", it.names(), it.reason);
     causes.iter().fold(error, |error, it| error.hint(&paragraph(it)))
 }
@@ -53,7 +59,10 @@ mod tests {
         let failures =
             [("a", "no key"), ("b", "no route"), ("c", "no key"), ("former/d", "no sudo")];
         let failures = failures.map(|(key, cause)| (key.to_owned(), cause.into())).into();
-        let error = with_causes(Diagnostic::error("Failed", "b: no route"), &failures);
+        let stated =
+            HostError::Unreachable { host: "b".parse().unwrap(), source: "no route".into() };
+        let error =
+            with_causes(Diagnostic::error("Failed", "b: no route"), Some(&stated), &failures);
         assert_eq!(
             error.detail(),
             "b: no route\n\na, c cannot be used: no key.\n\nthe previous host of d cannot be used: no sudo."

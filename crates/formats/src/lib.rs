@@ -15,5 +15,6 @@ pub mod node;
 pub mod recovery;
 pub mod renewal;
 pub mod service;
+pub mod supervisor_log;
 pub mod text;
 pub mod wal;

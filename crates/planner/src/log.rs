@@ -2,6 +2,7 @@
 //!
 //! A log is the output of `journalctl --output=short-iso`, or the file that the agent's supervisor writes.
 
+use formats::supervisor_log::{STOPPED, exit_reason};
 use serde::Deserialize;
 
 /// Maximum number of characters that a message quotes.
@@ -63,7 +64,7 @@ impl<'a> Run<'a> {
         let messages: Vec<_> = log.lines().map(message).filter(|it| !it.is_empty()).collect();
         // Output of a process can arrive after systemd's line about its exit, so that line does not end a run.
         let is_end = |it: &&str| {
-            it.contains("Scheduled restart job") || is_stop(it) || supervisor_exit(it).is_some()
+            it.contains("Scheduled restart job") || is_stop(it) || exit_reason(it).is_some()
         };
         let runs = messages.split_inclusive(is_end).map(|it| Self(it.to_vec()));
         // Before version 254, systemd logs "Stopped" after each scheduled restart.
@@ -111,8 +112,8 @@ impl<'a> Run<'a> {
     }
 
     fn exit(&self) -> Option<&'a str> {
-        self.0.iter().find_map(|line| match supervisor_exit(line) {
-            Some(reason) => (reason != "it was stopped").then_some(reason),
+        self.0.iter().find_map(|line| match exit_reason(line) {
+            Some(reason) => (reason != STOPPED).then_some(reason),
             None => SYSTEMD_EXITS.iter().any(|it| line.contains(it)).then(|| without_unit(line)),
         })
     }
@@ -172,11 +173,6 @@ fn without_unit(line: &str) -> &str {
 
 fn is_stop(line: &str) -> bool {
     line.starts_with("Stopped ")
-}
-
-/// Returns the reason from the line that the agent's supervisor writes after each exit.
-fn supervisor_exit(line: &str) -> Option<&str> {
-    Some(line.strip_prefix("ha-agent: ")?.split_once(" has ended: ")?.1)
 }
 
 #[cfg(test)]

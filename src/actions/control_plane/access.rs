@@ -21,7 +21,7 @@ use crate::engine::Fleet;
 pub(super) const PROVIDER: (&str, &str) = ("terraform-provider-ha", ADMINISTRATORS);
 
 /// The details that a client needs to connect to a control plane.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Access {
     /// The name of the control plane, which is part of its paths on the hosts.
     pub name: ClusterName,

@@ -203,10 +203,10 @@ fn recovered_keyring(
     last: Option<&LastApplied>,
 ) -> Result<Keyring, RecoveryError> {
     let newest = keyring.rotation.newest;
-    if let Some((key, wanted)) = newest.behind(desired.rotations) {
+    if let Some((key, wanted)) = newest.reconciled_with(desired.rotations) {
         return Err(RecoveryError::Outdated(key, wanted));
     }
-    if let Some((key, sealed)) = desired.rotations.behind(newest) {
+    if let Some((key, sealed)) = desired.rotations.reconciled_with(newest) {
         return Err(RecoveryError::Newer(key.to_owned(), sealed));
     }
     let was_retired = last.is_some_and(|it| it.has_retired_keys_before(newest.service_account_key));

@@ -56,7 +56,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
     ) -> Diagnostics {
         let drift = change.prior.as_mut().map(|it| R::drift(&mut it.state).or_default());
         let common = R::common(&mut change.private);
-        common.findings = common.findings.clone().behind(&drift.unwrap_or_default());
+        common.findings = common.findings.clone().reconciled_with(&drift.unwrap_or_default());
         let findings = common.findings.clone();
 
         let mut found = R::plan(client, change);
@@ -200,7 +200,8 @@ impl<R: HostResource> Resource for OnHosts<R> {
                 let hint =
                     format!("The apply ended because this step had no lasting effect: {step}.");
                 Some(
-                    with_causes(stays_down(&display_name::<R>(&state), down), unusable).hint(&hint),
+                    with_causes(stays_down(&display_name::<R>(&state), down), None, unusable)
+                        .hint(&hint),
                 )
             }
             (Some(stopped), None) => {

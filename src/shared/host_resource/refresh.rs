@@ -10,6 +10,7 @@ use tfplugin::model::Model as _;
 use tfplugin::value::Value;
 
 use super::{HostResource, OnHosts};
+use crate::actions::layer::Layer;
 use crate::provider::{Client, Unresolved};
 use crate::shared::fleet::fleet;
 use crate::shared::health::{advice, deadline, report, soon, unhealthy};
@@ -29,17 +30,18 @@ pub(super) async fn refresh<R: HostResource>(
         Ok(mut inputs) => {
             let targets = std::mem::take(&mut inputs.targets);
             let fleet = fleet(client, targets, R::owner(&inputs.run_config));
+            let check = async |layer: Option<Layer>| {
+                let health = layer.as_ref()?.check(&fleet, by).await;
+                client.checks.keep(layer?, &fleet, health.clone());
+                Some(health)
+            };
             let layer = R::health_layer(client, &state);
-            let (refreshed, mut health) =
-                tokio::join!(R::observe(&fleet, inputs, &mut state, &mut private), async {
-                    Some(layer?.check(&fleet, by).await)
-                });
-            if health.is_none()
-                && let Some(layer) = R::health_layer(client, &state)
-            {
-                health = Some(layer.check(&fleet, by).await);
-            }
-            let health = health.unwrap_or_default();
+            let (refreshed, health) =
+                tokio::join!(R::observe(&fleet, inputs, &mut state, &mut private), check(layer));
+            let health = match health {
+                Some(health) => health,
+                None => check(R::health_layer(client, &state)).await.unwrap_or_default(),
+            };
             let advice = advice(&object, &health.advice);
             let (findings, warnings) = report(&object, refreshed, health);
             *R::drift(&mut state) = Value::Known(findings.lines());

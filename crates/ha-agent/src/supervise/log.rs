@@ -5,6 +5,7 @@ use std::io::{self, PipeReader, PipeWriter, Read as _, Seek as _, SeekFrom, Writ
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use formats::supervisor_log::PREFIX;
 use rustix::fs::{Mode, OFlags, fstat, openat, renameat};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe::Receiver;
@@ -63,7 +64,7 @@ impl Log {
         if let Ok(length) = rustix::io::read(&open.pipe, &mut chunk) {
             open.add(&chunk[..length]);
         }
-        open.add(format!("ha-agent: {text}\n").as_bytes());
+        open.add(format!("{PREFIX}{text}\n").as_bytes());
     }
 
     fn lock(&self) -> MutexGuard<'_, Open> {

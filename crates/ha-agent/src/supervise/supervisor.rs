@@ -7,6 +7,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use formats::service::{Definition, Restart, Start};
+use formats::supervisor_log;
 use rustix::fs::Mode;
 use rustix::process::{Signal, setsid, umask};
 use tokio::process::Child;
@@ -117,7 +118,7 @@ impl End {
     }
 
     fn stopped() -> Self {
-        Self { is_failure: false, is_done: true, why: "it was stopped".to_owned() }
+        Self { is_failure: false, is_done: true, why: supervisor_log::STOPPED.to_owned() }
     }
 
     fn failure(why: impl Into<String>) -> Self {
@@ -134,7 +135,7 @@ impl Supervisor<'_> {
             let End { is_failure, is_done, why } = self.once().await.unwrap_or_else(|error| {
                 End::failure(tonic::Status::from(error).message().to_owned())
             });
-            self.log.write_line(&format!("{} has ended: {why}", self.unit));
+            self.log.write_line(&supervisor_log::exit(self.unit, &why));
             self.state.why.clone_from(&why);
             let is_over = self.definition.restart == Restart::OnFailure && is_done;
             if self.stopping || is_over {

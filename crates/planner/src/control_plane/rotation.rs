@@ -27,7 +27,7 @@ impl Default for Generations {
 
 impl Generations {
     /// Finds a key whose generation is lower than in `other`. Returns its attribute name and its generation in `other`.
-    pub fn behind(self, other: Self) -> Option<(&'static str, u32)> {
+    pub fn reconciled_with(self, other: Self) -> Option<(&'static str, u32)> {
         let all = [
             ("encryption_key", self.encryption_key, other.encryption_key),
             ("service_account_key", self.service_account_key, other.service_account_key),
@@ -147,7 +147,7 @@ impl Rotation {
     pub fn next(self, desired: &Desired) -> Option<Phase> {
         let is_moving = (desired.encryption == Encryption::Kms) != (self.kms == KmsUse::Writes);
         let due = [
-            (Phase::Add, self.newest.behind(desired.rotations).is_some()),
+            (Phase::Add, self.newest.reconciled_with(desired.rotations).is_some()),
             (Phase::Switch, self.active != self.newest || is_moving),
             (Phase::Rewrite, self.needs_rewrite(desired)),
             (Phase::DropPrevious, self.trusts_previous && !desired.trusts_previous_account_key),
@@ -208,7 +208,7 @@ pub(super) fn prepare(view: &View) -> PhaseResult {
     let ours = || all_hosts(observed).map(|it| it.1).filter(|it| it.owner.is_us());
     let latest = Facts::with_latest_keyring(ours())?;
     let rotation = latest.rotation;
-    if let Some((key, present)) = desired.rotations.behind(rotation.newest) {
+    if let Some((key, present)) = desired.rotations.reconciled_with(rotation.newest) {
         return Some(Next::Refuse(Refusal::OlderKey { key, present }));
     }
     if rotation.kms != KmsUse::None && desired.kms.is_none() {

@@ -82,12 +82,15 @@ impl Cluster {
 /// Returns true if the next step depends on a comparison of the members' data. It reads all data, so it is made only then.
 pub fn needs_hashes(desired: &Desired, observed: &Observed) -> bool {
     let now = next_step(desired, observed);
+    if !matches!(now, Next::Wait(_)) {
+        return false;
+    }
     let mut compared = observed.clone();
     let Some(cluster) = compared.cluster.as_mut().filter(|it| it.hashes == Hashes::Unknown) else {
         return false;
     };
     cluster.hashes = Hashes::Equal;
-    matches!(now, Next::Wait(_)) && now != next_step(desired, &compared)
+    now != next_step(desired, &compared)
 }
 
 /// Returns a wait unless the members' data has been compared.

@@ -76,10 +76,10 @@ impl fmt::Display for Finding {
 pub struct Findings(pub Vec<Finding>);
 
 impl Findings {
-    /// Returns the findings that belong to a state with this `drift`. An apply empties `drift`, and earlier provider versions stored only
-    /// `drift`.
+    /// Returns these findings if `drift` was written from them, and otherwise one finding with an unknown subject for each line. The two
+    /// differ after an apply, which empties `drift`, and in the states of earlier provider versions, which stored only `drift`.
     #[must_use]
-    pub fn behind(self, drift: &[String]) -> Self {
+    pub fn reconciled_with(self, drift: &[String]) -> Self {
         if self.lines() == drift {
             return self;
         }
@@ -119,11 +119,11 @@ mod tests {
     #[test]
     fn guesses_no_subject_from_drift() {
         let found = Findings(vec![Finding::on("a", "it failed").about(About::Drill)]);
-        assert_eq!(found.clone().behind(&["a: it failed".to_owned()]), found);
+        assert_eq!(found.clone().reconciled_with(&["a: it failed".to_owned()]), found);
         assert!(found.hosts(About::Drill).eq(["a"]) && !found.may_have(About::Bundle));
-        assert!(found.clone().behind(&[]).is_empty());
+        assert!(found.clone().reconciled_with(&[]).is_empty());
 
-        let released = Findings::default().behind(&found.lines());
+        let released = Findings::default().reconciled_with(&found.lines());
         assert_eq!(released.lines(), found.lines());
         assert!(!released.has(About::Drill) && released.may_have(About::Bundle));
     }
