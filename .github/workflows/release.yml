@@ -36,6 +36,19 @@ jobs:
     needs: check
     uses: ./.github/workflows/ci.yml
 
+  semver:
+    needs: check
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: sudo apt-get update -qq && sudo apt-get install -qq -y protobuf-compiler libprotobuf-dev
+      - run: scripts/setup-rust
+      - run: scripts/check-semver
+
   build:
     needs: check
     strategy:
@@ -119,7 +132,7 @@ jobs:
           done
 
   publish:
-    needs: [ci, smoke-test]
+    needs: [ci, semver, smoke-test]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
