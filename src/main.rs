@@ -17,7 +17,7 @@ const ABOUT: About = About {
 
 const STATUS: Command = Command {
     name: "status",
-    help: "check all hosts and layers; exits with 1 if a layer is degraded; takes --json and names",
+    help: "say whether the API answers, what has failed and what to do; exits with 1 for any problem; takes --json and names",
     run: status::run,
 };
 

@@ -23,6 +23,9 @@ tests:
       # The certificate expires in 91 days at first, then in 89 days.
       - { series: 'probe_ssl_last_chain_expiry_timestamp_seconds', values: 7862400x19 7689600x20 }
       - { series: 'probe_success{job="certificates"}', values: 1x19 0x20 }
+      - { series: 'probe_success{job="endpoint"}', values: 1x19 0x20 }
+      - { series: 'up{job="virtual-ip"}', values: 1x40 }
+      - { series: 'node_network_address_info{job="virtual-ip"}', values: 1x19 stale }
       - { series: 'ha_etcd_backup_failed', values: 0x19 1x20 }
       # Host b has an old value throughout, which does not matter while host a knows of a newer snapshot.
       - { series: 'ha_etcd_backup_next_due_timestamp_seconds{cluster="p",backup="n",instance="a"}', values: 0x40 }
@@ -35,6 +38,8 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 39m
         exp_samples:
+          - { labels: '{alertname="ApiEndpointDown"}', value: 1 }
+          - { labels: '{alertname="VirtualIpNotHeld"}', value: 1 }
           - { labels: '{alertname="ControlPlaneComponentDown"}', value: 1 }
           - { labels: '{alertname="EtcdNoLeader"}', value: 1 }
           - { labels: '{alertname="EtcdNearlyFull"}', value: 1 }
@@ -50,3 +55,16 @@ tests:
           - { labels: '{alertname="EtcdBackupOverdue"}', value: 1 }
           - { labels: '{alertname="EtcdRestoreDrillFailed"}', value: 1 }
           - { labels: '{alertname="EtcdRestoreDrillOverdue"}', value: 1 }
+
+  # The virtual IP moves from a to b after 10 minutes, and a takes it again after 20.
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="virtual-ip"}', values: 1x40 }
+      - { series: 'node_network_address_info{job="virtual-ip",instance="a"}', values: 1x9 stale _x9 1x20 }
+      - { series: 'node_network_address_info{job="virtual-ip",instance="b"}', values: _x10 1x30 }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 11m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 39m
+        exp_samples:
+          - { labels: '{alertname="VirtualIpHeldTwice"}', value: 1 }

@@ -1,5 +1,12 @@
-# Blackbox exporter: reads the certificates that etcd and the API servers present, and verifies them up to their CA.
+# Blackbox exporter: asks the endpoint whether it is ready, and verifies the certificates of etcd and the API servers up to their CA.
 modules:
+  # Anonymous clients may ask for /readyz, unless `anonymous_paths` leaves it out.
+  endpoint:
+    prober: http
+    timeout: 5s
+    http:
+      tls_config: { ca_file: ca.crt, server_name: kubernetes }
+
   kubernetes:
     prober: tcp
     tcp:

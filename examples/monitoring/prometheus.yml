@@ -36,7 +36,26 @@ scrape_configs:
     static_configs:
       - targets: ["10.0.0.11:8405", "10.0.0.12:8405"]
 
-  # Probes through a Blackbox exporter with `blackbox.yml`. The interval is long because each probe adds a line to etcd's log.
+  # node-exporter on the load balancers, started with `--collector.netdev.address-info`. Only the series of the virtual IP is kept.
+  - job_name: virtual-ip
+    params: { "collect[]": [netdev] }
+    static_configs:
+      - targets: ["10.0.0.11:9100", "10.0.0.12:9100"]
+    metric_relabel_configs:
+      - { source_labels: [address], regex: "10.0.0.100", action: keep }
+
+  # The endpoint as clients see it, through a Blackbox exporter with `blackbox.yml`.
+  - job_name: endpoint
+    metrics_path: /probe
+    params: { module: [endpoint] }
+    static_configs:
+      - targets: ["10.0.0.100:6443"]
+    relabel_configs:
+      - { source_labels: [__address__], target_label: __param_target, replacement: "https://$1/readyz" }
+      - { source_labels: [__address__], target_label: instance }
+      - { target_label: __address__, replacement: "127.0.0.1:9115" }
+
+  # The interval is long because each probe adds a line to etcd's log.
   - job_name: certificates
     scrape_interval: 2m
     metrics_path: /probe

@@ -1011,14 +1011,14 @@ variable "restore" {
 }
 
 variable "lost_hosts" {
-  description = "Names of hosts that are permanently lost. A destroy or a restore does not wait for them."
+  description = "Names of hosts that are permanently lost. Their replacement, a destroy and a restore do not wait for them."
   type        = set(string)
   default     = []
   nullable    = false
 }
 
 variable "recovery_recipients" {
-  description = "age public keys (`age1…`) to which the output `recovery_bundle` is encrypted. Keep a copy of that output outside the cluster. Plans show a warning while the list is empty and Secrets are encrypted."
+  description = "age public keys (`age1…`) to which the output `recovery_bundle` is encrypted. Keep a copy of that output outside the cluster. While the list is empty, a plan that creates or changes the control plane shows a warning."
   type        = list(string)
   default     = []
   nullable    = false

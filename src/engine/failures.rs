@@ -6,8 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use host::{ConnectError, HostError};
 use planner::health::{CommonCause, Unusable};
 
-use super::chain;
-
 /// The latest failure of each host that is currently unusable. Clones share their entries.
 #[derive(Clone, Debug, Default)]
 pub struct Failures {
@@ -73,4 +71,10 @@ pub fn all_unusable(errors: &BTreeMap<String, HostError>) -> BTreeMap<String, Un
 /// Describes the errors of several hosts on one line, with each distinct cause once.
 pub fn causes(errors: &BTreeMap<String, HostError>) -> String {
     CommonCause::clauses(&all_unusable(errors))
+}
+
+/// Formats an error and its sources on one line, separated by colons.
+pub fn chain(error: &dyn std::error::Error) -> String {
+    let sources = std::iter::successors(Some(error), |it| (*it).source());
+    sources.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::converge::log_if_slow;
+use super::failures::chain;
 use super::gather::gather;
 use super::last_logged::LastLogged;
 use super::{Failures, Stopped, unusable};
@@ -105,6 +106,14 @@ impl Fleet {
     pub fn is_local(&self, key: &str) -> bool {
         let transport = self.members.get(key).map(|it| &it.lease.target().transport);
         matches!(transport, Some(Transport::Local { .. }))
+    }
+
+    /// Returns the address at which SSH reaches a host, unless that is a DNS name.
+    pub fn ssh_address(&self, key: &str) -> Option<IpAddr> {
+        let Transport::Ssh(target) = &self.members.get(key)?.lease.target().transport else {
+            return None;
+        };
+        target.address.parse().ok()
     }
 
     /// Returns the IP addresses of the hosts that currently do not answer, including those of other resources.
@@ -387,12 +396,6 @@ fn severity(error: &HostError) -> u8 {
         HostError::Failed { .. } | HostError::Damaged { .. } => 1,
         HostError::Interrupted { .. } => 2,
     }
-}
-
-/// Formats an error and its sources on one line, separated by colons.
-pub fn chain(error: &dyn std::error::Error) -> String {
-    let sources = std::iter::successors(Some(error), |it| (*it).source());
-    sources.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
 #[cfg(test)]

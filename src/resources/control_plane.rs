@@ -6,6 +6,7 @@ mod cluster;
 mod documents;
 #[cfg(test)]
 mod fault_injection;
+mod forecast;
 mod imported;
 mod lifecycle;
 mod migration;
@@ -13,6 +14,7 @@ mod model;
 mod options;
 mod outcome;
 mod placeholders;
+mod plan;
 mod postponement;
 mod ranges;
 mod recovery;

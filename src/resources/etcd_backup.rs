@@ -9,9 +9,10 @@ mod step_plan;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use formats::backup::ObjectStore;
+use formats::backup::{MissingDisk, ObjectStore};
 use serde::{Deserialize, Serialize};
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
@@ -28,6 +29,9 @@ pub(crate) struct EtcdBackup;
 pub(crate) struct PrivateState {
     #[serde(flatten)]
     common: CommonPrivate,
+    /// The snapshot disks that were not mounted at the last refresh, by host.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    missing_disks: BTreeMap<String, MissingDisk>,
 }
 
 /// Lists the snapshots of a backup. Snapshots that still wait for upload to a store do not count.

@@ -1,11 +1,13 @@
 //! `ha_etcd_cluster`: an etcd cluster on existing hosts.
 
+mod clients;
 mod consistency;
 mod defragmentation;
 mod degraded;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test has a clock of its own")]
 mod fault_injection;
+mod forecast;
 mod imported;
 mod lifecycle;
 mod membership;
@@ -13,6 +15,7 @@ mod model;
 mod moves;
 mod outcome;
 mod placeholders;
+mod plan;
 pub(crate) mod refresh;
 mod replacement;
 mod restore;
@@ -73,9 +76,9 @@ pub(crate) struct PrivateState {
     /// True if the storage quota is exhausted.
     #[serde(default)]
     is_full: bool,
-    /// The members whose hosts could not be checked at the last refresh.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    unreachable: BTreeSet<String>,
+    /// The members with damaged data that an apply would not rebuild, each with the decisive line of its log.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    beyond_repair: BTreeMap<String, String>,
     /// The members that failed their health check at the last refresh.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     unhealthy: BTreeSet<String>,
@@ -94,6 +97,9 @@ struct Last {
     address: std::net::IpAddr,
     /// True if the settings matched the state at that time.
     is_current: bool,
+    /// The memory of its machine in bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    memory: Option<u64>,
 }
 
 /// Returns the client addresses at which the members were last observed, and the CAs to trust.
@@ -145,7 +151,12 @@ pub(crate) fn remember(
     for (key, observation) in observations {
         private.common.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
         if let Some(Settings { version, address, is_current }) = observation.running() {
-            let last = Last { version: version.to_string(), address, is_current };
+            let last = Last {
+                version: version.to_string(),
+                address,
+                is_current,
+                memory: observation.memory(),
+            };
             private.last.insert(key.clone(), last);
         }
     }

@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod fault_injection;
+mod forecast;
 mod imported;
 mod lifecycle;
 mod model;
@@ -29,6 +30,9 @@ pub(crate) struct PrivateState {
     common: CommonPrivate,
     /// A flag for each node, by key, that is true if the node ran the then current spec when it was last observed.
     last: BTreeMap<String, bool>,
+    /// The open-file limit of each node when it was last observed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    open_files: BTreeMap<String, u64>,
     /// Hosts on which an interrupted apply started to set up a node.
     #[serde(default)]
     begun: UnfinishedHosts,

@@ -5,6 +5,7 @@ mod checks;
 mod fault_injection;
 mod model;
 mod other_pools;
+mod refresh;
 mod runtime;
 mod spec;
 mod step_plan;
@@ -15,9 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use planner::Kind;
 use planner::artifacts::Project;
-use planner::health::Unusable;
 use planner::name::Name;
-use planner::node_pool::{Files, Health, HostSettings, Observed, Refusal};
+use planner::node_pool::{HostSettings, Observed, Refusal};
 use serde::{Deserialize, Serialize};
 use tfplugin::api::{Context, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
@@ -30,14 +30,15 @@ use self::model::{NodePoolModel, nodes};
 pub(crate) use self::other_pools::tests::sample as other_pool_error;
 use crate::actions::OwnedResource;
 use crate::actions::layer::Layer;
-use crate::actions::node_pool::{HostObservation, KIND, Pool, RunConfig, read};
+use crate::actions::node_pool::{HostObservation, KIND, Pool, RunConfig};
 use crate::engine::preflight::Needs;
-use crate::engine::{ApprovedChanges, Fleet, Stopped, chain, converge, plan_lines};
+use crate::engine::{ApprovedChanges, Fleet, Stopped, converge, plan_lines};
 use crate::provider::{Client, Unresolved};
 use crate::shared::explain::refused;
 use crate::shared::fleet::{HostSet, RunInputs};
 use crate::shared::health::Refreshed;
 use crate::shared::host_resource::CommonPrivate;
+use crate::shared::host_resource::forecast::expected_failure;
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
     join, uncleaned_host_warnings, with_recorded,
@@ -61,6 +62,12 @@ pub(crate) struct PrivateState {
     common: CommonPrivate,
     /// The repair that each node needs according to the last refresh. Used to predict the steps of a plan.
     needs: BTreeMap<String, Need>,
+    /// The reason why a kubelet could not start on a host, such as swap, at the last refresh.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    obstacles: BTreeMap<String, String>,
+    /// The number of free pod address ranges at the last refresh, unless a run has followed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    free_ranges: Option<usize>,
     /// The names that unfinished updates were to give the pool. Some of its Kubernetes objects may already have one of them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     begun_names: BTreeSet<String>,
@@ -164,6 +171,10 @@ impl HostResource for NodePool {
                 plan.end.refusal().map(|it| refused(it.title(), Some(Path::root("nodes")), &it)),
             );
         }
+        if let Some(prior) = prior.filter(|_| !errors.has_errors()) {
+            let error = step_plan::expected_error(prior, planned, &change.private);
+            errors.extend(expected_failure::<Self>(prior, planned, error));
+        }
         errors
     }
 
@@ -185,37 +196,7 @@ impl HostResource for NodePool {
         _: &mut NodePoolModel,
         private: &mut PrivateState,
     ) -> Refreshed {
-        let report = match read(fleet, &inputs.layouts, &inputs.run_config).await {
-            Ok(report) => report,
-            Err(error) => {
-                // Report no drift, because an apply could not repair any node without the API.
-                let reason = Unusable::from(chain(&error));
-                let unchecked =
-                    inputs.layouts.into_keys().map(|key| (key, reason.clone())).collect();
-                return Refreshed { unchecked, ..Refreshed::default() };
-            }
-        };
-        private.needs.clear();
-        for (key, it) in report.observations {
-            private.common.host_key_pins.trust_on_first_use(
-                &inputs.locations,
-                &key,
-                it.host_key.as_deref(),
-            );
-            if it.facts.files == Files::Outdated {
-                private.needs.insert(key, Need::Drain);
-            } else if it.facts.health == Health::Down {
-                private.needs.insert(key, Need::Start);
-            } else if it.facts.needs_rewrite {
-                private.needs.insert(key, Need::Rewrite);
-            }
-        }
-        Refreshed {
-            drift: report.drift,
-            unchecked: report.unreachable,
-            symptoms: report.troubles,
-            ..Refreshed::default()
-        }
+        refresh::refresh(fleet, inputs, private).await
     }
 
     fn resolve(
@@ -286,6 +267,7 @@ impl HostResource for NodePool {
             let tools = if has_release && awaited.contains(&key) { TOOLS_DISK_BYTES } else { 0 };
             Ok(Needs {
                 root: true,
+                certificates: true,
                 space: vec![(layouts[&key].binaries.clone(), REQUIRED_DISK_BYTES + tools)],
                 ..Needs::default()
             })
@@ -326,6 +308,8 @@ impl HostResource for NodePool {
             .host_key_pins
             .retain(states.iter().flat_map(|it| nodes(it)).filter_map(|it| it.1.host.known()));
         private.needs.clear();
+        private.obstacles.clear();
+        private.free_ranges = None;
         match states {
             [saved, planned] if saved.name != planned.name => {
                 private.begun_names.insert(planned.name.or_default());

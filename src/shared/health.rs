@@ -4,14 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use planner::health::diagnosis::{Cause, Layer, diagnose};
 use planner::health::{About, Fault, Finding, Findings, Health, Problem, Unusable};
-use planner::name::List;
 use tfplugin::api::Context;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::value::Value;
 use tokio::time::Instant;
-
-use super::unusable_hosts::unobserved;
 
 /// The environment variable that makes a refresh fail for everything that it would otherwise report as drift or as a warning,
 /// except for [`advice`].
@@ -59,7 +57,7 @@ pub(crate) fn report(
         let is_explained = it.fault == Fault::RestartLoop && explained.contains(&it.host);
         !is_explained && !unchecked.contains_key(&it.host)
     });
-    for (host, checked) in health.hosts {
+    for (host, checked) in std::mem::take(&mut health.hosts) {
         // A missing record already says why the host has no services to check.
         let lacks_record = drift.hosts(About::NoRecord).any(|it| it == host);
         if let (Err(reason), false) = (checked, lacks_record) {
@@ -70,20 +68,25 @@ pub(crate) fn report(
         !health.problems.iter().any(|it| it.host == *host && it.fault.is_outage())
     });
     drift.0.extend(symptoms.iter().map(|(host, symptom)| Finding::on(host, symptom)));
-    let (repairable, others): (Vec<_>, Vec<_>) =
-        health.problems.iter().partition(|it| it.fault.advice(&it.service).is_none());
-    drift.0.extend(repairable.into_iter().map(Finding::from));
+    let repairable = health.problems.extract_if(.., |it| it.fault.is_repairable());
+    drift.0.extend(repairable.map(|it| Finding::from(&it)));
 
-    let expiries =
-        health.expiries.iter().map(|it| Diagnostic::warning(it.to_string(), it.advice()));
-    let all =
-        unobserved(&unchecked).chain(warnings).chain(problem_warnings(&others)).chain(expiries);
-    (drift, titled(object, all))
+    health.hosts = unchecked.into_iter().map(|(host, reason)| (host, Err(reason))).collect();
+    // The refresh of etcd reports each alarm together with its repair.
+    health.alarms.clear();
+    let causes = diagnose(&[Layer { health: &health, lacks_api: false }]).causes;
+    (drift, titled(object, causes.iter().map(warning).chain(warnings)))
 }
 
-/// Returns the warnings for [`Health::advice`]. Unlike those of [`report`], they never make a refresh fail.
-pub(crate) fn advice(object: &str, advice: &[Problem]) -> Diagnostics {
-    titled(object, problem_warnings(&advice.iter().collect::<Vec<_>>()))
+/// Returns the warnings for the advice of a check. Unlike those of [`report`], they never make a refresh fail.
+pub(crate) fn advice(object: &str, health: &Health) -> Diagnostics {
+    let advisories = health.advisories.iter().filter_map(|it| {
+        Some(Diagnostic::warning(it.title()?, format!("{it}.")).hint(it.advice()))
+    });
+    titled(object, Cause::of_each(&health.advice).iter().map(warning))
+        .into_iter()
+        .chain(advisories)
+        .collect()
 }
 
 fn titled(object: &str, warnings: impl IntoIterator<Item = Diagnostic>) -> Diagnostics {
@@ -92,20 +95,11 @@ fn titled(object: &str, warnings: impl IntoIterator<Item = Diagnostic>) -> Diagn
     warnings.into_iter().map(titled).collect()
 }
 
-/// Returns one warning for each problem, with all hosts that have it.
-fn problem_warnings(problems: &[&Problem]) -> Vec<Diagnostic> {
-    let mut groups: BTreeMap<_, Vec<&Problem>> = BTreeMap::new();
-    for problem in problems {
-        groups.entry((&problem.service, problem.fault.headline())).or_default().push(problem);
-    }
-    let warning = |((service, headline), group): ((&String, String), Vec<&Problem>)| {
-        let mut hosts: Vec<_> = group.iter().map(|it| &it.host).collect();
-        hosts.dedup();
-        let title = format!("{service} on {} {headline}", List(&hosts));
-        let advice = group.first().and_then(|it| it.fault.advice(service)).unwrap_or_default();
-        Diagnostic::warning(title, lines(&group)).hint(&advice)
-    };
-    groups.into_iter().map(warning).collect()
+fn warning(cause: &Cause) -> Diagnostic {
+    let effects: Vec<_> = cause.effects().iter().map(|it| format!("Effect: {it}")).collect();
+    let paragraphs = [lines(&cause.details), lines(&effects), cause.action.clone()];
+    let paragraphs: Vec<_> = paragraphs.into_iter().filter(|it| !it.is_empty()).collect();
+    Diagnostic::warning(&cause.title, paragraphs.join("\n\n"))
 }
 
 /// Returns the error of a refresh under [`REQUIRE_HEALTHY`], or `None` if the refresh has found nothing.
@@ -136,9 +130,12 @@ pub(crate) fn still_down(health: &Health) -> Option<String> {
     let down: Vec<_> = health.problems.iter().filter(|it| it.fault.is_outage()).collect();
     let advice = |it: &&Problem| {
         let (service, host) = (&it.service, &it.host);
-        it.fault.advice(service).unwrap_or_else(|| {
-            format!("`journalctl -u {service}` on {host} shows the whole log. Correct the cause, and apply again.")
-        })
+        if it.fault.is_repairable() {
+            return format!(
+                "`journalctl -u {service}` on {host} shows the whole log. Correct the cause, and apply again."
+            );
+        }
+        it.fault.advice(service)
     };
     let advice: BTreeSet<_> = down.iter().map(advice).collect();
     (!down.is_empty())

@@ -50,6 +50,17 @@ impl Known {
         self.access["cluster"].as_str()
     }
 
+    /// Returns the endpoint of a control plane.
+    pub(crate) fn endpoint(&self) -> Option<&str> {
+        self.access["endpoint"].as_str().filter(|_| self.resource == "ha_control_plane")
+    }
+
+    /// Lists the name and the SSH address of each host.
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = (&str, &str)> {
+        let hosts = self.access["hosts"].as_object().into_iter().flatten();
+        hosts.map(|(name, it)| (name.as_str(), it["host"]["address"].as_str().unwrap_or_default()))
+    }
+
     /// Returns the services of the resource and a fleet of its hosts. Contacts no host.
     pub(crate) fn open(&self, client: &Client) -> Result<(Layer, Fleet), Diagnostics> {
         let at = tfplugin::path::Path::root("access");

@@ -22,13 +22,6 @@ pub(crate) fn warnings<'a>(
     group(failures).into_iter().map(warning)
 }
 
-/// Returns the warnings for the hosts that a refresh could not check.
-pub(crate) fn unobserved(failures: &UnusableHosts) -> impl Iterator<Item = Diagnostic> {
-    warnings(failures, |hosts| format!("{hosts} cannot be checked")).map(|it| {
-        it.hint("The state keeps the last known values. Plan again once this is fixed, or replace the host if it is permanently lost.")
-    })
-}
-
 /// Returns the warnings for the hosts without which a run has finished. `object` names the resource, as in `etcd cluster "prod"`.
 pub(crate) fn skipped(object: &str, failures: &UnusableHosts) -> Diagnostics {
     warnings(failures, |hosts| format!("{object}: the apply could not use {hosts}")).collect()

@@ -1,5 +1,6 @@
 //! A minimal stand-in for Terraform that refreshes, plans and applies one resource, and stores its state.
 
+mod comparison;
 mod planned_steps;
 mod scenario;
 mod sequences;
@@ -17,12 +18,14 @@ use tempfile::TempDir;
 use testkit::hosts::{FakeHost, connectors};
 use tfplugin::api::{AnyResource, Context, ImportKey, Saved, Written};
 use tfplugin::diagnostics::{Diagnostics, Severity};
-use tfplugin::value::{Datum, Set};
+use tfplugin::value::Datum;
 use tfplugin::wire::notation::datum;
 use tfplugin::{gate, plan};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use self::comparison::plain;
+pub(crate) use self::comparison::{assert_same_state, mask_random_values};
 pub(crate) use self::scenario::{Fixture, Scenario, inject_faults, scenarios};
 use crate::provider::Client;
 use crate::provider::tests::{USUAL, client};
@@ -62,6 +65,8 @@ pub(crate) struct Terraform {
     configured: Option<Json>,
     /// The warnings of the last create or update.
     pub(crate) warnings: String,
+    /// The warnings of the last refresh.
+    refresh_warnings: String,
 }
 
 /// The result of an operation, with its errors as text.
@@ -70,7 +75,15 @@ pub(crate) type Outcome = Result<(), String>;
 impl Terraform {
     pub(crate) fn new(resource: Arc<dyn AnyResource<Client>>, provider: Json) -> Self {
         let (agents, warnings) = (agents("an agent"), String::new());
-        Self { resource, provider, agents, stored: None, configured: None, warnings }
+        Self {
+            resource,
+            provider,
+            agents,
+            stored: None,
+            configured: None,
+            warnings,
+            refresh_warnings: String::new(),
+        }
     }
 
     /// Returns a copy that has lost its state.
@@ -191,11 +204,20 @@ impl Terraform {
         let seen = self.resource.read(client, stored, &context()).await;
         assert!(seen.saved.is_some(), "the refresh removed the resource from the state");
         self.stored = seen.saved;
+        self.refresh_warnings = warnings::warnings(&seen.diags);
         outcome(&seen.diags)
     }
 
     /// Plans without a refresh.
     pub(crate) async fn plan(&self, client: &Client, config: &Datum) -> Result<Saved, String> {
+        Ok(self.plan_with_warnings(client, config).await?.0)
+    }
+
+    async fn plan_with_warnings(
+        &self,
+        client: &Client,
+        config: &Datum,
+    ) -> Result<(Saved, String), String> {
         let attributes = &self.resource.schema().attributes;
         let before = self.stored.as_ref();
         let prior = before.map_or(Datum::Null, |it| it.state.clone());
@@ -211,7 +233,7 @@ impl Terraform {
         let violations = gate::plan_breaks(attributes, config, &prior, &result.saved.state);
         assert!(violations.is_empty(), "{}", reported(&gate::explain(&violations)));
         let identity = before.map_or(Datum::Null, |it| it.identity.clone());
-        Ok(Saved { identity, ..result.saved })
+        Ok((Saved { identity, ..result.saved }, warnings::warnings(&result.diags)))
     }
 
     /// Destroys the resource. Like Terraform, plans the configuration first and stops if that fails.
@@ -304,34 +326,6 @@ impl Terraform {
     }
 }
 
-/// Formats a value with the elements of a set sorted, because an import may return them in another order than the configuration.
-fn plain(value: &Datum) -> String {
-    let Datum::Set(Set(items)) = value else { return format!("{value:?}") };
-    let mut items: Vec<_> = items.iter().map(|it| format!("{it:?}")).collect();
-    items.sort();
-    format!("{items:?}")
-}
-
-/// Asserts that two runs ended in the same state, and prints the lines that differ.
-#[track_caller]
-pub(crate) fn assert_same_state(
-    reported: &str,
-    found: &[String],
-    expected: &[String],
-    history: &str,
-) {
-    let only = |lines: &[String], others: &[String]| {
-        let only = lines.iter().filter(|it| !others.contains(it));
-        only.map(|it| format!("\n  {it}")).collect::<Vec<_>>().concat()
-    };
-    assert!(
-        found == expected,
-        "{reported}:\nonly in this run:{}\nonly in the undisturbed run:{}\n{history}",
-        only(found, expected),
-        only(expected, found)
-    );
-}
-
 /// Returns a context whose deadline allows for the paused clock, which runs ahead of the system clock.
 fn context() -> Context {
     cancellable(CancellationToken::new())
@@ -357,27 +351,4 @@ pub(crate) fn some<T>(all: &[T], max: usize) -> impl Iterator<Item = &T> {
     let is_full = std::env::var("SWEEP").is_ok_and(|it| it == "every");
     let step = if is_full { 1 } else { all.len().div_ceil(max).max(1) };
     all.iter().skip(step / 2).step_by(step)
-}
-
-/// Masks IDs, digests, keys and certificates, which differ between runs.
-pub(crate) fn mask_random_values(text: &str) -> String {
-    let mut found = String::new();
-    let mut parts = text.split("-----BEGIN ");
-    found.push_str(parts.next().unwrap_or_default());
-    for part in parts {
-        let rest = part.rsplit_once("-----").map_or("", |(_, rest)| rest);
-        found.push_str("(PEM)");
-        found.push_str(rest);
-    }
-    let (mut plain, mut run) = (String::new(), String::new());
-    for character in found.chars().chain(['\n']) {
-        if character.is_ascii_hexdigit() || (character == '-' && 8 <= run.len()) {
-            run.push(character);
-            continue;
-        }
-        plain.push_str(if 12 <= run.len() { "#" } else { &run });
-        run.clear();
-        plain.push(character);
-    }
-    plain
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use harness::directory::Directory;
 use harness::engine::Engine;
+use harness::guide::RECIPIENT;
 
 /// Returns the page's fenced code blocks in the given language.
 fn blocks(page: &str, language: &str) -> Vec<String> {
@@ -22,6 +23,7 @@ fn is_valid(repository: &Path, configuration: &str) {
         at.config(configuration);
         // Makes `./modules` available, as in a clone of the repository.
         symlink(repository.join("modules"), at.path("modules")).unwrap();
+        fs::write(at.path("recovery.pub"), format!("{RECIPIENT}\n")).unwrap();
         at.run(&["fmt", "-check", "-diff", "main.tf"]).succeeds();
         at.run(&["get"]).succeeds();
         at.run(&["validate"]).succeeds();

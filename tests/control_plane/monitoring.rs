@@ -24,6 +24,18 @@ fn fires_each_alert() {
     assert_eq!(ALERTS.matches("- alert:").count(), expected, "an alert has no test");
 }
 
+#[test]
+fn links_each_alert_to_entry_of_outage_guide() {
+    let guide = include_str!("../../docs/guides/outage.md").to_lowercase().replace(',', "");
+    for rule in ALERTS.split("- alert: ").skip(1) {
+        let (_, anchor) = rule
+            .split_once("/docs/guides/outage.md#")
+            .unwrap_or_else(|| panic!("no link in {rule}"));
+        let heading = anchor.lines().next().unwrap().replace('-', " ");
+        assert!(guide.contains(&format!("\n## {heading}\n")), "the guide has no entry for {rule}");
+    }
+}
+
 /// Asserts that HAProxy serves metrics only to a client that has both an allowed address and the token.
 pub(super) fn refuses_other_clients(on: &ControlPlaneEnv) {
     let (allowed, other) = (on.address("a"), on.number(43).to_string());
@@ -55,7 +67,9 @@ pub(super) fn scrapes_every_component(on: &ControlPlaneEnv) {
     }
     fs::write(on.path("haproxy-token"), format!("{HAPROXY_TOKEN}\n")).unwrap();
     let mut config = fs::read_to_string(format!("{EXAMPLE}/prometheus.yml")).unwrap();
-    for address in ["10.0.0.11", "10.0.0.12", "10.0.0.13"] {
+    // This cluster has no virtual IP. The address of the loopback interface stands for it.
+    config = config.replace("regex: \"10.0.0.100\"", "regex: \"127.0.0.1\"");
+    for address in ["10.0.0.11", "10.0.0.12", "10.0.0.13", "10.0.0.100"] {
         config = config.replace(address, &on.address("a"));
     }
     assert!(!config.contains("\"10."), "a target is outside this test: {config}");
@@ -69,6 +83,15 @@ pub(super) fn scrapes_every_component(on: &ControlPlaneEnv) {
             .arg(format!("--config.file={EXAMPLE}/blackbox.yml"))
             .args([&format!("--web.listen-address={blackbox}"), "--log.level=warn"])
             .current_dir(on.path("")),
+    );
+    let _exporter = Daemon::start(
+        Command::new("prometheus-node-exporter")
+            .args([
+                "--collector.disable-defaults",
+                "--collector.netdev",
+                "--collector.netdev.address-info",
+            ])
+            .args([&format!("--web.listen-address={}:9100", on.address("a")), "--log.level=warn"]),
     );
     fs::write(on.path("alerts.yml"), ALERTS).unwrap();
     let address = format!("{}:9090", on.number(42));
@@ -84,7 +107,11 @@ pub(super) fn scrapes_every_component(on: &ControlPlaneEnv) {
     let metrics = words.filter(|it| it.contains('_') && *it != "histogram_quantile");
     // This cluster has no backup. `tests/etcd/drills.rs` scrapes the metrics of one.
     let metrics = metrics.filter(|it| !it.starts_with("ha_etcd_backup_"));
-    for query in ["sum(up) == 7", "sum(probe_success) == 2"].into_iter().chain(metrics) {
+    for query in
+        ["sum(up) == 9", "sum(probe_success) == 3", "count(node_network_address_info) == 1"]
+            .into_iter()
+            .chain(metrics)
+    {
         until_within(LIMIT, query, || {
             let arguments = ["query", "instant", &format!("http://{address}"), query];
             let output = Command::new("promtool").args(arguments).output().unwrap();

@@ -35,6 +35,7 @@ mod machines;
 mod migration;
 mod needrestart;
 mod nodes;
+mod readme;
 mod regressions;
 mod renewal;
 mod replacements;

@@ -20,8 +20,9 @@ pub(in crate::actions) async fn check(fleet: &Fleet, title: &str, by: Instant) -
         })
         .await;
     health.problems = problems.into_values().flatten().collect();
+    health.topology.working = health.hosts_without(|it| it.fault.is_outage());
     // Any host can take the snapshot of a slot.
-    health.tolerated_failures = health.serving(&[&unit(title)]).saturating_sub(1);
+    health.tolerated_failures = health.topology.working.len().saturating_sub(1);
     health
 }
 

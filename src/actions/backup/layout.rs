@@ -16,7 +16,7 @@ use crate::actions::{OwnedResource, etcd_client};
 
 /// Fixed path that represents the agent binary in a stamp, regardless of where it is installed.
 pub(super) const PROGRAM: &str = "/usr/local/lib/ha/backup/ha-agent";
-const DIRECTORY: &str = "/etc/etcd-backup";
+pub(in crate::actions) const SETTINGS: &str = "/etc/etcd-backup";
 /// File mode of the store's credentials file.
 pub(super) const KEYS_MODE: u32 = 0o600;
 /// Directory in which snapshots wait for their upload to a store.
@@ -82,7 +82,7 @@ pub(in crate::actions) fn unit(title: &str) -> String {
 }
 
 pub(super) fn settings_path(title: &str) -> String {
-    format!("{DIRECTORY}/{title}.json")
+    format!("{SETTINGS}/{title}.json")
 }
 
 impl RunConfig {
@@ -119,7 +119,7 @@ impl RunConfig {
     }
 
     pub(super) fn keys_path(&self) -> String {
-        format!("{DIRECTORY}/{}.keys", self.title())
+        format!("{SETTINGS}/{}.keys", self.title())
     }
 
     pub(super) fn activity_path(&self) -> String {

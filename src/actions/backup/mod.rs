@@ -18,8 +18,8 @@ use planner::health::Unusable;
 use planner::name::Name;
 
 pub(super) use self::check::check;
-pub(super) use self::layout::unit;
 pub use self::layout::{Destination, HostLayout, RunConfig};
+pub(super) use self::layout::{SETTINGS, unit};
 pub(in crate::actions) use self::listing::message;
 pub use self::listing::{Stored, stored, stored_in};
 pub use self::observation::HostObservation;

@@ -62,6 +62,11 @@ impl Keys {
 }
 
 impl HostObservation {
+    /// Returns the snapshot disk if it is not mounted.
+    pub fn missing_disk(&self) -> Option<formats::backup::MissingDisk> {
+        self.facts.missing_disk.clone()
+    }
+
     /// Returns the SSH host key that the host authenticated with, for pinning. Returns `None` for a local host.
     pub fn host_key(&self) -> Option<&str> {
         self.host_key.as_deref()
@@ -86,9 +91,7 @@ impl HostObservation {
     pub fn drift(&self, layout: &HostLayout, run_config: &RunConfig) -> Vec<Finding> {
         let (key, unit) = (&layout.key, run_config.unit());
         if !self.is_ours() {
-            return vec![
-                Finding::on(key, "the host has no record of the backup").about(About::NoRecord),
-            ];
+            return vec![Finding::not_owned(key, &self.facts.owner, "the backup")];
         }
         let mut found: Vec<_> = self.edited.iter().map(|it| Finding::on(key, it)).collect();
         if self.program.is_none() {

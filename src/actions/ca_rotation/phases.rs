@@ -219,6 +219,11 @@ impl Holders<'_> {
         if let Some(step) = steps.iter().find(|it| !run.approved.allows(*it)) {
             return Err(Stopped::NotApproved { step: step.to_string(), kind: step.kind() });
         }
+        // A new CA is dated by the clock of this machine.
+        if steps.iter().any(|it| it.transition.introduces_ca()) {
+            let keys = self.hosts.keys().copied().cloned().collect();
+            self.fleet.check_clocks(&keys, self.set.called).await.map_err(failed)?;
+        }
         let mut ring = self.latest().ring;
         let from = self.hosts.keys().next().map_or("", |it| it.as_str());
         for CaStep { ca, transition, .. } in steps {

@@ -98,10 +98,13 @@ pub(super) fn drift(
     let mut found = Vec::new();
     for which in ALL {
         if let Ok(desired) = desired(run_config, which, layouts, &keys) {
-            found.extend(pki::drift(
-                &desired,
-                &observed(run_config, which, layouts, observations, &keys),
-            ));
+            let title = match which {
+                CaKind::Cluster => "the CA",
+                CaKind::FrontProxy => "the front proxy CA",
+                CaKind::Etcd => "etcd's CA",
+            };
+            let observed = observed(run_config, which, layouts, observations, &keys);
+            found.extend(pki::drift(&desired, &observed, title));
         }
     }
     let is_torn = |key: &&String| observations.get(*key).is_some_and(|it| !it.copies.are_right());
@@ -270,6 +273,9 @@ impl ControlPlane<'_> {
         by: &str,
         leaves: &[Leaf],
     ) -> Result<(), HostError> {
+        let involved =
+            hosts(leaves).into_iter().chain((which != CaKind::Etcd).then(|| by.to_owned()));
+        self.fleet.check_clocks(&involved.collect(), &self.run_config.called).await?;
         let layouts = &self.layouts;
         let signer = match layouts.get(by).filter(|_| which != CaKind::Etcd) {
             Some(layout) => layout.ca(which),

@@ -7,7 +7,7 @@ use clients::kubernetes::{Api, Credentials};
 use host::messages::FactsRequest;
 use host::{Host, HostError};
 use planner::control_plane::{CaKind, Component, Route};
-use planner::health::{Expiring, Expiry, Fault, Health, Problem};
+use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Problem};
 use planner::host::{Metrics, Placement};
 use planner::name::ClusterName;
 use serde::Deserialize;
@@ -19,7 +19,7 @@ use super::layout::{ETCD_CREDENTIALS, UNITS, ca, controller_port, dir};
 use super::proxy::{self, proxy_unit};
 use crate::actions::ca_rotation::read_text;
 use crate::actions::health::{
-    Checked, Links, Services, check_hosts, expiries, without_credentials,
+    Checked, Links, Services, check_hosts, expiries, locate, without_credentials,
 };
 use crate::actions::renewal;
 use crate::engine::Fleet;
@@ -32,6 +32,7 @@ struct Applied {
     controller_manager: Controller,
     scheduler: Controller,
     serving_certificates: Option<Vec<ServingCertificate>>,
+    recovery_recipients: Option<Vec<String>>,
 }
 
 #[derive(Deserialize)]
@@ -59,6 +60,7 @@ struct Node {
     etcd: Links,
     /// True if the API server is ready.
     serves: bool,
+    has_recipients: bool,
 }
 
 /// Returns the units of the API server, the controller manager, the scheduler, the renewal of certificates and the etcd proxy.
@@ -89,6 +91,17 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
     health.expiries.extend(nodes().next().into_iter().flat_map(|(_, it)| it.expiries.clone()));
     health.problems.extend(nodes().flat_map(|(_, it)| it.problems.clone()));
     health.advice.extend(nodes().filter_map(|(_, it)| it.advice.clone()));
+    if nodes().next().is_some() && !nodes().any(|(_, it)| it.has_recipients) {
+        health.advisories.push(Advisory::NoRecoveryBundle);
+    }
+    locate(&mut health, &access.nodes);
+    for (key, node) in nodes() {
+        health.topology.working.extend(node.serves.then(|| key.clone()));
+        health.topology.upstream.extend(node.etcd.targets());
+        // A host always reaches itself, which says nothing about its network.
+        let own = access.nodes.get(key).map(SocketAddr::ip);
+        health.topology.reached.extend(node.etcd.answering().filter(|it| Some(*it) != own));
+    }
     let serving = [&manager, &scheduler].map(|it| health.serving(&[&server, it]));
     let mut reliable = serving.into_iter().min().unwrap_or_default();
 
@@ -164,7 +177,16 @@ impl NodeCheck<'_> {
             let is_in_unit = self.route_in_unit(&units[0]).await? == Route::Proxy;
             advice = Some(problem(&units[0], Fault::LacksProxy { is_in_unit }));
         }
-        Ok(Node { problems, advice, expiries: expiries?, etcd, serves: answer.is_some() })
+        let has_recipients =
+            self.applied.recovery_recipients.as_ref().is_some_and(|it| !it.is_empty());
+        Ok(Node {
+            problems,
+            advice,
+            expiries: expiries?,
+            etcd,
+            serves: answer.is_some(),
+            has_recipients,
+        })
     }
 
     /// Checks the etcd proxy, if the host has one or the API server needs it.
@@ -216,7 +238,7 @@ impl NodeCheck<'_> {
         // Kubernetes closes the connection of an anonymous client after one request.
         let open = async || {
             let stream = self.host.forward(&address.to_string()).await.ok()?;
-            Api::open_controller(stream, ip).await.ok()
+            Api::open_anonymous(stream, ip).await.ok()
         };
         let api = open().await.ok_or(Fault::NoAnswer)?;
         if let Some(checks) = api.failed_checks("/healthz").await.map_err(|_| Fault::NoAnswer)? {

@@ -290,7 +290,7 @@ async fn missing_binding(api: &Api) -> Result<Option<&'static str>, CallError> {
 
 async fn is_controller_healthy(host: &Host, at: SocketAddr) -> bool {
     let Ok(stream) = host.forward(&at.to_string()).await else { return false };
-    let Ok(api) = Api::open_controller(stream, at.ip()).await else { return false };
+    let Ok(api) = Api::open_anonymous(stream, at.ip()).await else { return false };
     api.failed_checks("/healthz").await.is_ok_and(|it| it.is_none())
 }
 

@@ -19,10 +19,7 @@ impl HostObservation {
     pub(super) fn drift(&self, layout: &HostLayout, run_config: &RunConfig) -> Vec<Finding> {
         let name = &layout.name;
         if !self.facts.owner.is_us() {
-            return vec![
-                Finding::on(name, "the host has no record of the control plane")
-                    .about(About::NoRecord),
-            ];
+            return vec![Finding::not_owned(name, &self.facts.owner, "the control plane")];
         }
         let mut found: Vec<_> =
             self.unmanaged().map(|it| Finding::on(name, it)).into_iter().collect();

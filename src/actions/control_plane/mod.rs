@@ -14,6 +14,7 @@ mod check;
 mod discovery;
 mod dry_run;
 mod encryption;
+mod endpoint;
 mod etcd_ca;
 mod etcd_requests;
 #[cfg(test)]
@@ -62,6 +63,7 @@ pub(super) use self::api_server::{
 pub use self::ca_holders::ca_statuses;
 pub(super) use self::check::{check, units};
 pub use self::discovery::{Discovered, discover};
+pub use self::endpoint::{Probed, probe_endpoint};
 pub(super) use self::etcd_ca::depends_on_other_ca;
 pub(super) use self::handover::{CONTROLLERS, stop_leaders};
 use self::health::Round;

@@ -5,7 +5,7 @@ use crate::engine::preflight::{Needs, NetworkNeeds, Port};
 
 /// Returns the requirements for the host of a node.
 pub fn needs(layout: &HostLayout) -> Needs {
-    Needs { root: !layout.placement.is_local, ..Needs::default() }
+    Needs { root: !layout.placement.is_local, certificates: true, ..Needs::default() }
 }
 
 /// Returns the network requirements. The API port is not vital: API servers do not connect to each other, although load balancers,

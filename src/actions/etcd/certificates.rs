@@ -190,6 +190,8 @@ impl EtcdCluster<'_> {
         by: &str,
         leaves: &[Leaf],
     ) -> Result<(), HostError> {
+        let involved = hosts(leaves).into_iter().chain([by.to_owned()]).collect();
+        self.fleet.check_clocks(&involved, &self.run_config.called).await?;
         let layouts = &self.layouts;
         let profile = |leaf: &Leaf| desired.hosts().get(&leaf.host)?.leaves.get(&leaf.name);
         let asked = self

@@ -7,7 +7,7 @@ use clients::etcd::Credentials;
 use host::messages::FactsRequest;
 use host::{Host, HostError};
 use planner::etcd::{ClusterName, quorum};
-use planner::health::{Expiring, Fault, Health, Problem};
+use planner::health::{Advisory, Expiring, Fault, Health, Problem};
 use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
@@ -17,9 +17,9 @@ use super::run_config::PEER;
 use super::status::alarms;
 use crate::actions::etcd_client::{Access, certificates, credentials};
 use crate::actions::health::{
-    Checked, Links, Services, check_hosts, expiries, retry_until, without_credentials,
+    Checked, Links, Services, check_hosts, expiries, locate, retry_until, without_credentials,
 };
-use crate::actions::renewal;
+use crate::actions::{backup, renewal};
 use crate::engine::Fleet;
 
 /// The attributes of the cluster that the check needs.
@@ -37,6 +37,7 @@ struct Member {
     problems: Vec<Problem>,
     peers: Links,
     quota: u64,
+    has_backup: bool,
 }
 
 /// Returns the unit of the member, and the units that renew its certificates and defragment it.
@@ -59,6 +60,16 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
     health.alarms = alarms(answers());
     health.expiries = expiries(Expiring::Ca, &access.ca);
 
+    locate(&mut health, &access.members);
+    health
+        .topology
+        .working
+        .extend(answers().filter(|it| it.1.members.is_some()).map(|it| it.0.clone()));
+    health.topology.reached.extend(members.values().flat_map(|it| it.peers.answering()));
+    if !members.is_empty() && !members.values().any(|it| it.has_backup) {
+        health.advisories.push(Advisory::NoBackup);
+    }
+
     let [unit, ..] = units(&access.name);
     let mut reliable_voters = 0;
     for (key, member) in &members {
@@ -69,6 +80,10 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
         if !answer.serves && faults.is_empty() {
             faults.push(list.map_or(Fault::NoQuorum, |_| Fault::NotReady(Vec::new())));
         }
+        // These connections show whether a host that could not be checked is down.
+        faults.extend(
+            member.peers.faults(|peer, is_refused| !is_refused && !members.contains_key(peer)),
+        );
         let reaches_voters = answers().all(|(peer, it)| {
             peer == key || !it.serves || member.peers.faults(|other, _| other == peer).is_empty()
         });
@@ -97,7 +112,9 @@ async fn check_member(
     let data_dir =
         applied.data_dir.clone().unwrap_or_else(|| format!("/var/lib/etcd/{}", access.name));
     let disks = [data_dir].into_iter().chain(applied.wal_dir.clone()).map(Into::into).collect();
-    let request = FactsRequest { units: units.to_vec(), disks, ..FactsRequest::default() };
+    let directories = vec![backup::SETTINGS.into()];
+    let request =
+        FactsRequest { units: units.to_vec(), disks, directories, ..FactsRequest::default() };
     let services = Services::read(key, host, request).await?;
 
     let ask = async || ask_through(host, *access.members.get(key)?, credentials?).await;
@@ -129,5 +146,18 @@ async fn check_member(
     problems.extend(full.map(|it| Problem::new(key, &units[0], it)));
     problems.extend(renewal?.problems);
     problems.extend(defragmentation?.problems);
-    Ok(Member { answer: answer.flatten(), problems, peers, quota: applied.quota_backend_bytes })
+    let prefix = backup::RunConfig::called(access.name.as_str(), "");
+    let has_backup = services
+        .facts
+        .directories
+        .iter()
+        .flat_map(|it| &it.names)
+        .any(|it| it.starts_with(&prefix));
+    Ok(Member {
+        answer: answer.flatten(),
+        problems,
+        peers,
+        quota: applied.quota_backend_bytes,
+        has_backup,
+    })
 }

@@ -1,16 +1,17 @@
 //! The control planes that use a cluster, as recorded on its hosts, and the check that they have switched to a new CA.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 pub use formats::consumers::Consumer;
 pub(in crate::actions) use formats::consumers::Consumers;
 use futures_util::future::BoxFuture;
-use planner::pki::Certificate;
-use planner::pki::rotation::RotationError;
+use host::Target;
+use planner::pki::rotation::{MAIN, RotationError};
+use planner::pki::{Certificate, chain};
 
 use super::{ConnectFn, HostObservation, RunConfig};
-use crate::actions::ca_rotation::Clients;
+use crate::actions::ca_rotation::{Clients, Rotation};
 use crate::actions::control_plane::depends_on_other_ca;
 
 /// A function that connects to the nodes of a control plane. The wrapper implements `Debug`.
@@ -74,4 +75,44 @@ impl RecordedClients<'_> {
             _ => Ok(()),
         }
     }
+}
+
+/// Makes the check that precedes the end of a CA rotation, for a plan.
+///
+/// # Errors
+/// A node depends on the previous CA, or no node of a control plane answers.
+pub async fn check_clients(
+    observations: &BTreeMap<String, HostObservation>,
+    run_config: &RunConfig,
+    connect: ConnectFn<'_>,
+) -> Result<(), RotationError> {
+    let ring = Rotation::latest(observations.values().map(|it| &it.ca_rotation)).ring;
+    let newest = ring.cas.get(MAIN).and_then(|it| chain::path(&it.newest).into_iter().next());
+    let Some(newest) = newest else { return Ok(()) };
+    RecordedClients { observations, run_config, connector: Connector(connect) }
+        .ask_nodes(&newest)
+        .await
+}
+
+/// Lists the control planes whose API servers a restore could not stop, for a plan. Those on `lost` machines need no stopping.
+pub async fn unreachable_clients(
+    observations: &BTreeMap<String, HostObservation>,
+    connect: ConnectFn<'_>,
+    lost: &[Target],
+) -> Vec<String> {
+    let ours = || observations.values().filter(|it| it.is_ours());
+    let known: BTreeMap<_, _> = ours().flat_map(|it| &it.known.0).collect();
+    let mut found = BTreeSet::new();
+    for id in ours().flat_map(|it| &it.consumers).collect::<BTreeSet<_>>() {
+        let Some((consumer, fleet)) = known.get(id).and_then(|it| Some((it, connect(it)?))) else {
+            found.insert(id.clone());
+            continue;
+        };
+        let answers = fleet.observe(async |_, _| Ok(())).await.into_values();
+        let is_lost = |host: &Target| lost.iter().any(|it| it.is_same_location(host));
+        if answers.zip(fleet.targets()).any(|(answer, host)| answer.is_err() && !is_lost(&host)) {
+            found.insert(consumer.name.clone());
+        }
+    }
+    found.into_iter().collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use planner::etcd::Owner;
-use planner::health::{About, Finding};
+use planner::health::Finding;
 use planner::pki;
 
 use super::{HostLayout, HostObservation, RunConfig, certificates};
@@ -20,7 +20,11 @@ pub fn drift(
     if !observations.is_empty()
         && let Ok(desired) = certificates::desired(run_config, layouts, observations)
     {
-        found.extend(pki::drift(&desired, &certificates::observed(layouts, observations)));
+        found.extend(pki::drift(
+            &desired,
+            &certificates::observed(layouts, observations),
+            "the CA",
+        ));
     }
     found
 }
@@ -28,9 +32,7 @@ pub fn drift(
 fn of_host(layout: &HostLayout, seen: &HostObservation) -> Vec<Finding> {
     let (name, unit, facts) = (&layout.name, layout.unit(), &seen.facts);
     if !facts.is_ours() {
-        return vec![
-            Finding::on(name, "the host has no record of the cluster").about(About::NoRecord),
-        ];
+        return vec![Finding::not_owned(name, &facts.owner, "the cluster")];
     }
     let mut found = Vec::new();
     if let Some((runs, called)) = seen.mislabeled {

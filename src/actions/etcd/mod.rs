@@ -56,8 +56,8 @@ use planner::health::Unusable;
 pub use self::certificates::ca_statuses;
 pub(super) use self::check::{check, units};
 use self::consumers::Connector;
-pub use self::consumers::Consumer;
 use self::consumers::RecordedClients;
+pub use self::consumers::{Consumer, check_clients, unreachable_clients};
 pub use self::drift::drift;
 pub use self::health::{
     DataCheck, check_data, health_issues, is_full, query_cluster, query_health,
@@ -254,8 +254,7 @@ impl World for EtcdCluster<'_> {
         if self.is_destroy {
             return leave(&self.run_config.desired, observed);
         }
-        let progress: Vec<_> = self.observations.values().map(HostObservation::progress).collect();
-        if let Some(generation) = unfinished_generation(progress.iter()) {
+        if let Some(generation) = unfinished_restore(&self.observations) {
             return Next::Refuse(Refusal::HalfRestored(generation));
         }
         next(&self.run_config.desired, observed)
@@ -288,6 +287,12 @@ pub async fn observe_all(
     unreachable.extend(missing);
     volume::disown_copies(&mut observations);
     (observations, unreachable)
+}
+
+/// Returns the generation of an interrupted restore that must be finished before any other change.
+pub fn unfinished_restore(observations: &BTreeMap<String, HostObservation>) -> Option<u64> {
+    let progress: Vec<_> = observations.values().map(HostObservation::progress).collect();
+    unfinished_generation(progress.iter())
 }
 
 /// Returns true if a host has lost its member's address, or if a member's unit has another address than its layout.

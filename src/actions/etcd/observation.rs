@@ -158,6 +158,11 @@ impl HostObservation {
         }
     }
 
+    /// Returns the machine's memory in bytes, if it is known.
+    pub fn memory(&self) -> Option<u64> {
+        self.facts.memory
+    }
+
     /// Returns the generation of the last restore that has replaced the data on this host, even if that restore is not complete.
     pub fn restored(&self) -> u64 {
         let Progress { generation, begun, is_switched, .. } = self.progress();

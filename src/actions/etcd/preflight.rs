@@ -44,7 +44,8 @@ pub fn network_needs(desired: &Desired) -> NetworkNeeds {
 }
 
 pub(super) fn needs(layout: &HostLayout, run_config: &RunConfig, is_new: bool) -> Needs {
-    let mut needs = Needs { root: layout.root.is_empty(), ..Needs::default() };
+    let mut needs =
+        Needs { root: layout.root.is_empty(), certificates: is_new, ..Needs::default() };
     if is_new {
         let programs = layout.programs();
         needs.space.push((programs.clone(), RELEASE_BYTES));

@@ -9,10 +9,13 @@ mod repair;
 mod services;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::SystemTime;
 
 use futures_util::future::join_all;
+use host::messages::FactsRequest;
 use host::{Host, HostError};
+use planner::health::clocks::{self, Offset};
 use planner::health::{Expiring, Expiry, Health};
 use planner::pki::Certificate;
 use serde::de::DeserializeOwned;
@@ -45,11 +48,14 @@ where
     let (record, check) = (&called(kind, name), &check);
     let check_host = async |key: String| {
         let only = BTreeSet::from([key.clone()]);
-        let checked =
-            fleet.observe_some(&only, async |key, host| match applied(&host, record).await? {
-                Some(applied) => check(key, host, applied).await.map(Ok),
+        let checked = fleet.observe_some(&only, async |key, host| {
+            let (applied, facts) =
+                tokio::try_join!(applied(&host, record), host.facts(FactsRequest::default()))?;
+            match applied {
+                Some(applied) => Ok(Ok((check(key, host, applied).await?, Offset(facts.ahead)))),
                 None => Ok(Err(format!("the host has no readable record {record}").into())),
-            });
+            }
+        });
         // Each host has its own limit, which covers the connection too.
         let result = match timeout_at(by, checked).await.ok().and_then(|it| it.into_values().next())
         {
@@ -59,12 +65,26 @@ where
         (key, result)
     };
     let keys: Vec<_> = fleet.keys().filter(|it| !is_former(it)).map(str::to_owned).collect();
-    let (mut results, mut health) = (BTreeMap::new(), Health::default());
+    let (mut results, mut clocks, mut health) =
+        (BTreeMap::new(), BTreeMap::new(), Health::default());
     for (key, result) in join_all(keys.into_iter().map(check_host)).await {
-        let checked = result.map(|it| drop(results.insert(key.clone(), it)));
+        let checked = result.map(|(result, clock)| {
+            results.insert(key.clone(), result);
+            clocks.insert(key.clone(), clock);
+        });
+        health.topology.addresses.extend(fleet.ssh_address(&key).map(|it| (key.clone(), it)));
         health.hosts.insert(key, checked);
     }
+    health.advisories = clocks::advisories(&clocks);
     (results, health)
+}
+
+/// Records the addresses at which the next layer uses the hosts.
+pub(super) fn locate(health: &mut Health, servers: &BTreeMap<String, SocketAddr>) {
+    for (key, address) in servers {
+        health.topology.addresses.insert(key.clone(), address.ip());
+        health.topology.port = address.port();
+    }
 }
 
 async fn applied<T: DeserializeOwned>(host: &Host, record: &str) -> Result<Option<T>, HostError> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use host::messages::dialled::Outcome;
 use host::messages::{CheckNetworkRequest, Dialled};
 use host::{Host, HostError};
-use planner::health::Fault;
+use planner::health::{Fault, Peer};
 
 /// Connection timeout. The kernel sends the first SYN at once and retransmits it twice within this time.
 const LIMIT: Duration = Duration::from_millis(3500);
@@ -16,7 +16,7 @@ const SILENT_LIMIT: Duration = Duration::from_millis(500);
 
 /// The results of connecting from one host to members of etcd, by the name of the member.
 #[derive(Debug, Default)]
-pub(in crate::actions) struct Links(BTreeMap<String, Dialled>);
+pub(in crate::actions) struct Links(BTreeMap<String, (SocketAddr, Dialled)>);
 
 impl Links {
     /// Connects with the CA, certificate and key in these files of the host. Without TLS, etcd would log each connection as
@@ -57,17 +57,29 @@ impl Links {
         }
         let targets: Vec<_> = members.values().copied().collect();
         let dialled = host.dial_with_tls(&targets, files, limit).await.unwrap_or_default();
-        Self(members.keys().cloned().zip(dialled).collect())
+        Self(members.keys().cloned().zip(targets.into_iter().zip(dialled)).collect())
     }
 
     /// Returns true if a process accepted the connection to this member.
     pub(in crate::actions) fn reaches(&self, member: &str) -> bool {
-        self.0.get(member).is_some_and(is_open)
+        self.0.get(member).is_some_and(|it| is_open(&it.1))
+    }
+
+    /// Lists the addresses of the members to connect to.
+    pub(in crate::actions) fn targets(&self) -> impl Iterator<Item = SocketAddr> {
+        self.0.values().map(|it| it.0)
+    }
+
+    /// Lists the machines that have accepted or refused the connection.
+    pub(in crate::actions) fn answering(&self) -> impl Iterator<Item = IpAddr> {
+        let has_answered = |it: &Dialled| is_open(it) || it.outcome() == Outcome::Refused;
+        self.0.values().filter(move |it| has_answered(&it.1)).map(|it| it.0.ip())
     }
 
     /// Returns a fault if no member accepted a connection.
     pub(in crate::actions) fn isolation(&self) -> Option<Fault> {
-        let first = self.0.values().next().filter(|_| !self.0.values().any(is_open))?;
+        let (_, first) =
+            self.0.values().next().filter(|_| !self.0.values().any(|it| is_open(&it.1)))?;
         Some(cut_off("any etcd member", first))
     }
 
@@ -77,10 +89,14 @@ impl Links {
         &self,
         should_answer: impl Fn(&str, bool) -> bool,
     ) -> Vec<Fault> {
-        let broken = self.0.iter().filter(|(member, it)| {
+        let broken = self.0.iter().filter(|(member, (_, it))| {
             !is_open(it) && should_answer(member, it.outcome() == Outcome::Refused)
         });
-        broken.map(|(member, it)| cut_off(&format!("the etcd member {member}"), it)).collect()
+        let fault = |(name, (address, it)): (&String, &(SocketAddr, Dialled))| Fault::Unreached {
+            peer: Peer { role: "the etcd member", name: name.clone(), address: *address },
+            detail: detail(it),
+        };
+        broken.map(fault).collect()
     }
 }
 
@@ -117,9 +133,13 @@ fn is_open(dialled: &Dialled) -> bool {
 }
 
 fn cut_off(dependency: &str, dialled: &Dialled) -> Fault {
+    Fault::CutOff { from: dependency.to_owned(), detail: detail(dialled) }
+}
+
+fn detail(dialled: &Dialled) -> String {
     let error = match dialled.outcome() {
         Outcome::Refused => "connection refused",
         _ => &dialled.error,
     };
-    Fault::CutOff { from: dependency.to_owned(), detail: format!("{}: {error}", dialled.target) }
+    format!("{}: {error}", dialled.target)
 }

@@ -7,7 +7,7 @@ use clients::haproxy::{Server, Status};
 use formats::balancer::Report;
 use host::messages::{FactsRequest, Unit};
 use host::{Host, HostError};
-use planner::health::{Activity, Fault, Health, Problem};
+use planner::health::{Activity, Fault, Health, Peer, Problem};
 use planner::load_balancer::{Engine, Files, fault, proxy_units};
 use planner::name::ClusterName;
 use tokio::time::{Instant, timeout_at};
@@ -48,11 +48,20 @@ pub(in crate::actions) async fn check(fleet: &Fleet, name: &ClusterName, by: Ins
     health.problems.extend(nodes.values().flat_map(|it| it.problems.clone()));
     health.advice.extend(nodes.values().flat_map(|it| it.pending_restarts.clone()));
     health.advice.extend(monitor_advice(&nodes));
+    for (key, node) in &nodes {
+        let up = || node.backends.values().filter(|it| it.is_up && !it.is_drained);
+        health.topology.working.extend(up().next().map(|_| key.clone()));
+        health.topology.upstream.extend(node.backends.values().map(|it| it.endpoint));
+        health.topology.reached.extend(up().map(|it| it.endpoint.ip()));
+    }
     if let Some(address) = nodes.values().find_map(|it| it.virtual_ip) {
         let holders =
             retry_until(async || holders(fleet, &health, address).await, |it| it.len() == 1);
         if let Ok(holders) = timeout_at(by, holders).await {
             health.problems.extend(address_problems(&health, name, address, &holders));
+            if holders.is_empty() {
+                health.topology.working.clear();
+            }
         }
     }
 
@@ -170,8 +179,8 @@ fn backend_faults(backends: &BTreeMap<String, Server>) -> Vec<Fault> {
         let details: Vec<_> = down.iter().map(|(_, it)| detail(it)).collect();
         return vec![Fault::CutOff { from: "any backend".to_owned(), detail: details.join(", ") }];
     }
-    let fault = |(name, it): (&String, &Server)| Fault::CutOff {
-        from: format!("backend {name}"),
+    let fault = |(name, it): (&String, &Server)| Fault::Unreached {
+        peer: Peer { role: "backend", name: name.clone(), address: it.endpoint },
         detail: detail(it),
     };
     down.into_iter().map(fault).collect()

@@ -7,7 +7,7 @@ use clients::haproxy::Status;
 use formats::balancer::Peers;
 use host::messages::{self, FactsRequest, file};
 use host::{File, Host, HostError};
-use planner::health::{About, Finding};
+use planner::health::Finding;
 use planner::host::{MachineId, Owner};
 use planner::load_balancer::{Backend, Facts, FileState, Keepalived, Process, Reason, Running};
 use sha256::Sha256;
@@ -59,6 +59,11 @@ impl SeenHost for HostObservation {
 }
 
 impl HostObservation {
+    /// Returns the highest open-file limit that a service on the host can have.
+    pub fn max_open_files(&self) -> u64 {
+        self.facts.max_open_files
+    }
+
     /// Returns the SSH host key that the host authenticated with, for pinning. Returns `None` for a local host.
     pub fn host_key(&self) -> Option<&str> {
         self.host_key.as_deref()
@@ -84,10 +89,7 @@ impl HostObservation {
     pub fn drift(&self, layout: &HostLayout) -> Vec<Finding> {
         let (key, facts) = (&layout.key, &self.facts);
         if !facts.is_ours() {
-            return vec![
-                Finding::on(key, "the host has no record of the load balancer")
-                    .about(About::NoRecord),
-            ];
+            return vec![Finding::not_owned(key, &facts.owner, "the load balancer")];
         }
         let mut found: Vec<_> = self.edited.iter().map(|it| Finding::on(key, it)).collect();
         let units = (layout.proxy_unit(), layout.keepalived_unit());

@@ -57,6 +57,9 @@ pub(in crate::actions) async fn check(fleet: &Fleet, name: &str, by: Instant) ->
     let is_advice = |it: &Problem| matches!(&it.fault, Fault::Sysctl(it) if !it.stops_traffic);
     (health.advice, health.problems) = problems.into_values().flatten().partition(is_advice);
     health.tolerated_failures = health.serving(&UNITS).saturating_sub(1);
+    // Pods keep running without the API.
+    health.topology.working =
+        health.hosts_without(|it| it.fault.is_outage() && !it.fault.is_about_dependency());
     health
 }
 

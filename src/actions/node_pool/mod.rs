@@ -274,6 +274,8 @@ pub struct Report {
     pub drift: Vec<Finding>,
     /// The reason why a node is not serving, by node name. Nodes that have drift are left out.
     pub troubles: BTreeMap<String, String>,
+    /// The number of pod address ranges that no node has.
+    pub free_ranges: usize,
 }
 
 /// Observes the cluster and every host, without locking the hosts.
@@ -297,7 +299,8 @@ pub async fn read(
             ". Its node is not Ready, so Kubernetes reschedules its pods. To replace the host, change its address in `nodes` or remove it from `nodes`"
         });
     }
-    let nodes = cluster.facts(config, layouts, &observations).nodes;
+    let planner::node_pool::Cluster { nodes, free_ranges, .. } =
+        cluster.facts(config, layouts, &observations);
     let (mut drift, mut troubles) = (Vec::new(), BTreeMap::new());
     for (key, observation) in &observations {
         match (observation.drift(key, nodes.get(&layouts[key].name)), &observation.trouble) {
@@ -311,7 +314,7 @@ pub async fn read(
         .iter()
         .map(|it| Finding::new(format!("{} is missing or outdated", it.0.title())));
     drift.extend(objects);
-    Ok(Report { observations, unreachable, drift, troubles })
+    Ok(Report { observations, unreachable, drift, troubles, free_ranges })
 }
 
 #[cfg(test)]

@@ -48,8 +48,12 @@ impl HostObservation {
     pub(super) fn drift(&self, key: &str, node: Option<&NodeFacts>) -> Option<Finding> {
         let facts = &self.facts;
         if !facts.owner.is_us() {
+            return Some(Finding::not_owned(key, &facts.owner, "the pool"));
+        }
+        if node.is_some_and(|it| it.other_provider_id.is_some()) {
             return Some(
-                Finding::on(key, "the host has no record of the pool").about(About::NoRecord),
+                Finding::on(key, "the node's provider ID differs from the configuration")
+                    .about(About::Obstacle),
             );
         }
         let all = [
@@ -70,10 +74,6 @@ impl HostObservation {
             (
                 node.is_some_and(|it| !it.matches_spec),
                 "the node's labels or taints differ from the configuration",
-            ),
-            (
-                node.is_some_and(|it| it.other_provider_id.is_some()),
-                "the node's provider ID differs from the configuration",
             ),
             (
                 node.is_some_and(|it| it.cordon != Cordon::None),

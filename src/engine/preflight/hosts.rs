@@ -1,24 +1,22 @@
 //! Preflight checks of individual hosts: architecture, identity, clock, privileges, disk space, ports and directory access.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::future::Future;
 
 use host::messages::{FactsRequest, Obstacle, Passage};
-use host::{Facts, HostError, Locked};
+use host::{Facts, HostError, HostName, Locked};
+use planner::health::clocks::{Offset, check_for_certificates};
 use planner::host::RENEW_IDENTITY;
 
-use crate::engine::{Fleet, Stopped};
-
-/// Maximum clock skew, in nanoseconds. With more, certificates issued on one host could be invalid on another. Chrony and timesyncd stay
-/// within milliseconds.
-const MAX_SKEW: i128 = 5_000_000_000;
+use crate::engine::{Fleet, Stopped, most_severe};
 
 /// The requirements that one host must meet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Needs {
     /// True if the agent must run as root. That is not required when the agent is confined to its own root directory.
     pub root: bool,
+    /// True if the host is about to get certificates, for which its clock must be nearly right.
+    pub certificates: bool,
     /// Bytes that must be free on the file system of each path.
     pub space: Vec<(String, u64)>,
     /// TCP ports that must be unused, each with an address. An empty address means any address.
@@ -119,13 +117,9 @@ pub enum PreflightError {
     },
     /// The host's clock differs too much from the clock of the machine that runs the provider.
     #[error(
-        "its clock is {} the machine that runs Terraform, and the limit is 5 s: run `timedatectl set-ntp true` on the machine whose time is wrong",
-        Skew(*ahead)
+        "its clock is {0} the machine that runs Terraform, and its certificates tolerate 5 minutes: run `timedatectl set-ntp true` on the machine whose time is wrong"
     )]
-    Clock {
-        /// Nanoseconds by which the host's clock is ahead; negative if it is behind.
-        ahead: i128,
-    },
+    Clock(Offset),
     /// The host has the same machine ID as another host, whose key is given.
     #[error(
         "it has the same machine-id as {0}: if it was cloned, run `{renew}` there, and reboot it",
@@ -135,16 +129,6 @@ pub enum PreflightError {
     /// The host has no machine ID, so it cannot be distinguished from other hosts.
     #[error("it has no machine-id: run `systemd-machine-id-setup` there")]
     NoMachine,
-}
-
-/// A clock offset in nanoseconds, displayed as "7.2 s behind" or "7.2 s ahead of".
-struct Skew(i128);
-
-impl fmt::Display for Skew {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (amount, side) = if self.0 < 0 { (-self.0, "behind") } else { (self.0, "ahead of") };
-        write!(f, "{}.{} s {side}", amount / 1_000_000_000, amount / 100_000_000 % 10)
-    }
 }
 
 impl Fleet {
@@ -185,6 +169,26 @@ impl Fleet {
         let found = unsuitable(&seen);
         if found.is_empty() { Ok(()) } else { Err(Stopped::PreflightFailed(found)) }
     }
+
+    /// Checks that a certificate which is issued now would be valid on the hosts in `keys`, and on this machine. `called` names the
+    /// resource in the error.
+    ///
+    /// # Errors
+    /// Fails if two clocks are too far apart, or if a host does not answer.
+    pub async fn check_clocks(
+        &mut self,
+        keys: &BTreeSet<String>,
+        called: &HostName,
+    ) -> Result<(), HostError> {
+        let asked = self.some(keys, async |_, host| {
+            Ok(Offset(host.facts(FactsRequest::default()).await?.ahead))
+        });
+        check_for_certificates(&most_severe(asked.await)?).map_err(|it| HostError::Failed {
+            host: called.clone(),
+            call: "issue certificates".to_owned(),
+            reason: it.to_string(),
+        })
+    }
 }
 
 /// Returns every failed check, each with the key of its host. Only the observed hosts in `hosts` are checked.
@@ -201,8 +205,8 @@ fn unsuitable(hosts: &BTreeMap<String, (Facts, Needs)>) -> Vec<(String, Prefligh
         } else if let Some(other) = machines.insert(facts.machine_id.clone(), key.clone()) {
             report(PreflightError::SameMachine(other));
         }
-        if MAX_SKEW < facts.ahead.abs() {
-            report(PreflightError::Clock { ahead: facts.ahead });
+        if needs.certificates && Offset(facts.ahead).breaks_certificates() {
+            report(PreflightError::Clock(Offset(facts.ahead)));
         }
         if needs.root && facts.user != 0 {
             report(PreflightError::NotRoot);
@@ -307,12 +311,15 @@ mod tests {
             &none,
             &["b: it has no machine-id: run `systemd-machine-id-setup` there"],
         );
+        let certificates = Needs { certificates: true, ..none.clone() };
+        check(&fine, -307_260_000_000, &none, &[]);
+        check(&fine, -290_000_000_000, &certificates, &[]);
         check(
             &fine,
-            -7_260_000_000,
-            &none,
+            -307_260_000_000,
+            &certificates,
             &[
-                "b: its clock is 7.2 s behind the machine that runs Terraform, and the limit is 5 s: run `timedatectl set-ntp true` on the machine whose time is wrong",
+                "b: its clock is 307.2 s behind the machine that runs Terraform, and its certificates tolerate 5 minutes: run `timedatectl set-ntp true` on the machine whose time is wrong",
             ],
         );
         let user = FactsReply { user: 1000, architecture: "riscv64".to_owned(), ..fine.clone() };

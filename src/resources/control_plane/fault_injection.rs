@@ -4,6 +4,7 @@
 mod addresses;
 mod ca_rotation;
 mod earlier_states;
+mod forecasts;
 mod foreign;
 mod instances;
 mod issuers;

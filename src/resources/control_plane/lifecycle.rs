@@ -5,18 +5,17 @@ use std::sync::Arc;
 use host::Target;
 use planner::Kind;
 use planner::artifacts::Project;
-use planner::control_plane::{Observed, Refusal, Settings, postponed, warnings};
+use planner::control_plane::{Observed, Refusal, postponed, warnings};
 use tfplugin::api::{Context, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::model::{ControlPlaneModel, NodeModel, complete, name, nodes};
+use super::model::{ControlPlaneModel, NodeModel, complete, nodes};
 use super::refresh::refresh;
-use super::step_plan::{self, is_alike};
 use super::{
-    ControlPlane, PrivateState, authentication, check_change, migration, options, outcome,
-    postponement, recovery, shared_ca, spec, webhooks,
+    ControlPlane, PrivateState, authentication, migration, options, outcome, postponement,
+    recovery, spec, webhooks,
 };
 use crate::actions::OwnedResource;
 use crate::actions::ca_rotation::converge_with_rotation;
@@ -26,20 +25,18 @@ use crate::actions::control_plane::{
 use crate::actions::layer::Layer;
 use crate::engine::{Fleet, Stopped};
 use crate::provider::{Client, Unresolved};
-use crate::shared::ca_settings::Known;
 use crate::shared::certificates::certificate_spec;
 use crate::shared::fleet::{HostSet, RunInputs, combined_warning};
 use crate::shared::health::Refreshed;
 use crate::shared::host_resource::CommonPrivate;
-use crate::shared::host_resource::instances::{lost_hosts, replaces_etcd_machine};
+use crate::shared::host_resource::instances::replaces_etcd_machine;
 use crate::shared::host_resource::{
-    HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
-    differs_only_in_transport, is_edited, known, stopped_by_unreachable_hosts, unknown,
-    with_recorded,
+    HostResource, InputsOf, Job, OnHosts, ResultOf, differs_only_in_transport, known,
+    stopped_by_unreachable_hosts, unknown, with_recorded,
 };
-use crate::shared::hosts::{HostConfig, check_connections};
+use crate::shared::hosts::HostConfig;
 use crate::shared::network::check_network;
-use crate::shared::programs::{programs, warn_of_unverified_download};
+use crate::shared::programs::programs;
 use crate::shared::recorded_config::applied;
 use crate::shared::{control_plane_access, etcd_access};
 
@@ -124,81 +121,7 @@ impl HostResource for ControlPlane {
     }
 
     fn plan(client: &Client, change: &mut Planning<OnHosts<Self>>) -> Diagnostics {
-        let planned = &mut change.planned;
-        let prior = change.prior.as_ref().map(|it| &it.state);
-        let is_lost = prior.is_some_and(|it| recovery::is_lost(it, planned, &change.private));
-        recovery::plan_cas(planned, is_lost);
-        let recovers = (prior.is_none() || is_lost) && !planned.recover_from.is_null();
-        let known = if recovers { Known::Recovered } else { Known::Observed(&change.private.cas) };
-        let findings = &change.private.common.findings;
-        let mut cas = planned.plan_cas(prior, findings, known);
-        recovery::plan_bundle(prior, planned, is_lost || cas.changes_keys, findings);
-        complete(planned);
-        super::cluster::plan(prior, planned, is_lost);
-        let mut found = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
-        found
-            .extend(prior.map(|it| check_change(it, planned, &change.private)).unwrap_or_default());
-        found.extend(super::replacement::check(client, prior, planned, &change.private));
-        found.extend(super::ranges::check_new(planned).filter(|_| prior.is_none()));
-        found.extend(std::mem::take(&mut cas.errors));
-        found.extend(planned.verify_ca(prior, &cas));
-        found.extend(check_create_timeout::<Self>(prior, &planned.timeouts));
-        let version = prior.map(|it| &it.version);
-        found.extend(warn_of_unverified_download(
-            client,
-            Project::Kubernetes,
-            version,
-            &planned.version,
-        ));
-        found.extend(options::check(planned));
-        found.extend(shared_ca::check(prior, planned, is_lost));
-        let login = prior.map(|it| &it.authentication);
-        found.extend(authentication::admin_group_warnings(login, &planned.authentication));
-        change.private.departing = postponement::departing(prior, planned);
-        let desired = match spec::desired(planned) {
-            None => {
-                change.private.common.approved =
-                    approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
-                let early = step_plan::early(prior, planned).map(Refusal::Version);
-                found.extend(early.iter().map(spec::explain));
-                return found;
-            }
-            Some(Err(errors)) => {
-                found.extend(errors);
-                return found;
-            }
-            Some(Ok(desired)) => desired,
-        };
-        if prior.is_none() || is_lost {
-            found.extend(recovery::check(client, planned, prior, &desired));
-        }
-        found.extend(postponement::check_departures(planned, &change.private));
-        let step_plan = step_plan::step_plan(prior, planned, &desired, is_lost, &change.private);
-        let is_protected = planned.deletion_protection.known() != Some(&false);
-        let refusal = step_plan.refusal.iter();
-        found.extend(refusal.map(|it| spec::explain_early(it, is_protected)));
-        if is_edited(prior, planned) {
-            found.extend(combined_warning(
-                "Reduced fault tolerance of the control plane",
-                warnings(&desired, &step_plan.observed),
-            ));
-            found.extend(recovery::no_recipients(&desired));
-        }
-        change.private.common.approved = step_plan.approved;
-        cas.approve(&mut change.private.common.approved);
-        change.steps =
-            step_plan::describe(prior, planned, &desired, &step_plan.observed, &step_plan.steps);
-        let end = postponement::after(&desired, &step_plan.observed, &step_plan.steps);
-        let mut left = postponed(&desired, &end);
-        if left.is_none() && cas.steps().next().is_some() {
-            change.steps.extend(cas.steps());
-            left = postponement::of_ca_phase(&desired, end).filter(|_| prior.is_some() && !is_lost);
-        }
-        match left {
-            Some(left) => found.push(postponement::warning(&left)),
-            None => change.steps.extend(step_plan::retired_cas(prior, planned, &change.private)),
-        }
-        found
+        super::plan::plan(client, change)
     }
 
     async fn preview(
@@ -231,9 +154,7 @@ impl HostResource for ControlPlane {
         private: &PrivateState,
         id: &str,
     ) -> Result<RunInputs<RunConfig, HostLayout, Fleet>, Unresolved> {
-        let lost_hosts = Value::Known(lost_hosts::<Self>(prior, wanted));
-        let desired =
-            known::<Self, _>(spec::desired(&ControlPlaneModel { lost_hosts, ..wanted.clone() }))?;
+        let desired = known::<Self, _>(spec::for_run(prior, wanted))?;
         let is_new = prior.is_none() && wanted.id.known().is_none();
         let is_stored = prior.is_none() && !is_new;
         let etcd = if is_stored { &etcd_access::repaired(&wanted.etcd) } else { &wanted.etcd };
@@ -255,17 +176,6 @@ impl HostResource for ControlPlane {
                 Ok(layout.installed_in(&resolved.transport.binaries()))
             },
         )?;
-        // If a node's settings change, its last observed settings are no longer current.
-        let before = prior.and_then(spec::desired).and_then(Result::ok);
-        let is_same = |key: &str, uses_proxy| {
-            let is_alike =
-                |key| before.as_ref().is_some_and(|it| is_alike(it, &desired, &key, uses_proxy));
-            prior.is_none() || name(key).is_some_and(is_alike)
-        };
-        let last = private.last.iter().filter_map(|(key, it)| {
-            let is_current = it.is_current && is_same(key, it.uses_proxy);
-            Some((key.clone(), Settings { version: it.version.parse().ok()?, is_current }))
-        });
         let cluster = wanted.name.or_default();
         let is_lost = prior.is_some_and(|it| recovery::is_lost(it, wanted, private));
         let recovery =
@@ -284,7 +194,7 @@ impl HostResource for ControlPlane {
             own: OwnedResource::new(KIND, &cluster, id, is_new, applied(wanted)),
             is_known: !is_new,
             balanced: postponement::balanced(prior, private).filter(|_| !is_lost),
-            last: last.collect(),
+            last: super::forecast::last_settings(prior, &desired, private),
             hosts: Arc::clone(&client.hosts),
             programs: Arc::new(programs(client, Project::Kubernetes)?),
             recovery,

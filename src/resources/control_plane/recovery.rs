@@ -240,10 +240,11 @@ pub(super) fn without_kms() -> Diagnostic {
 }
 
 /// Warns if the keys that encrypt Secrets exist only on the nodes.
-pub(super) fn no_recipients(desired: &Desired) -> Option<Diagnostic> {
-    (desired.recipients.is_empty() && desired.encryption != Encryption::None).then(|| {
-        let summary = format!("control plane {:?}: its keys have no backup", desired.name.as_str());
-        let detail = "`recovery_recipients` is empty, so the key that encrypts Secrets exists only on the nodes. If all nodes are lost, the Secrets in snapshots of etcd cannot be read.";
+pub(super) fn no_recipients(planned: &ControlPlaneModel) -> Option<Diagnostic> {
+    let name = planned.name.known()?;
+    planned.recovery_recipients.known()?.is_empty().then(|| {
+        let summary = format!("control plane {name:?}: its keys have no backup");
+        let detail = "`recovery_recipients` is empty, so the CAs and the key that encrypts Secrets exist only on the nodes. If all nodes are lost, a snapshot of etcd cannot bring the cluster back.";
         Diagnostic::warning(summary, detail)
             .at(Path::root("recovery_recipients"))
             .hint("Add an age public key to `recovery_recipients`, and keep a copy of the attribute `recovery_bundle`.")

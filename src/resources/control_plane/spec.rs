@@ -26,6 +26,7 @@ use crate::provider::Unresolved;
 use crate::shared::certificates;
 use crate::shared::explain::refused;
 use crate::shared::host::HostModel;
+use crate::shared::host_resource::instances::lost_hosts;
 use crate::shared::hosts::cluster_address;
 use crate::shared::recipient::parse_recipient;
 use crate::shared::secret_environment::{WriteOnly, secrets};
@@ -282,6 +283,15 @@ fn no_name(key: &str) -> Diagnostic {
 /// Converts a refusal into an error at the attribute that causes it.
 pub(super) fn explain(refusal: &Refusal) -> Diagnostic {
     refused(refusal.title(), path(&refusal.subject()), refusal)
+}
+
+/// Like [`desired`], but the machines that Terraform destroys count as lost hosts too.
+pub(super) fn for_run(
+    prior: Option<&ControlPlaneModel>,
+    wanted: &ControlPlaneModel,
+) -> Option<Result<Desired, Diagnostics>> {
+    let lost_hosts = lost_hosts::<super::ControlPlane>(prior, wanted).into();
+    desired(&ControlPlaneModel { lost_hosts, ..wanted.clone() })
 }
 
 /// Converts a refusal into a diagnostic for a plan.

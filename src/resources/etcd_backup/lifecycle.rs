@@ -30,6 +30,7 @@ use crate::shared::health::Refreshed;
 use crate::shared::host::HostModel;
 use crate::shared::host_key_pins::Locations;
 use crate::shared::host_resource::CommonPrivate;
+use crate::shared::host_resource::forecast::expected_failure;
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
     uncleaned_host_warnings,
@@ -124,6 +125,14 @@ impl HostResource for EtcdBackup {
         }
         let step_plan = step_plan::step_plan(prior, planned, &change.private.common.findings);
         found.extend(step_plan.refusal.iter().map(spec::explain));
+        if let Some(prior) = prior.filter(|_| !found.has_errors()) {
+            let refusal = step_plan::expected_refusal(prior, planned, &change.private);
+            found.extend(expected_failure::<Self>(
+                prior,
+                planned,
+                refusal.as_ref().map(spec::explain),
+            ));
+        }
         change.private.common.approved = step_plan.approved;
         change.steps = plan_lines(&step_plan.steps);
         found
@@ -153,6 +162,10 @@ impl HostResource for EtcdBackup {
         found.extend(failures.map(|(key, failure)| drift::drill_failure(key, failure)));
         found.extend(drift::drift(state, &stored, now()));
         pin_host_keys(private, &observations, &locations);
+        private.missing_disks = observations
+            .iter()
+            .filter_map(|(key, it)| Some((key.clone(), it.missing_disk()?)))
+            .collect();
         let mut warnings = Diagnostics::new();
         if let Destination::Store(store) = &run_config.into {
             warnings.extend(

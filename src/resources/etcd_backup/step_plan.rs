@@ -8,7 +8,9 @@ use planner::host::{MachineId, Owner};
 use planner::name::Name;
 
 use super::model::{EtcdBackupModel, hosts, needs_drill, needs_snapshot};
+use super::{EtcdBackup, PrivateState};
 use crate::engine::{ApprovedChanges, steps_of};
+use crate::shared::host_resource::forecast::unchanged_hosts;
 use crate::shared::host_resource::{PlannedSteps, with_recorded};
 use crate::shared::recorded_config::applied;
 
@@ -21,6 +23,25 @@ pub(super) fn step_plan(
     let found = steps_of(observed(prior, planned, findings), next, predict);
     let approved = ApprovedChanges::by(&found.steps);
     PlannedSteps { approved, steps: found.steps, refusal: found.end.refusal(), observed: () }
+}
+
+/// Returns the refusal that an apply would meet on the hosts as the last refresh found them.
+pub(super) fn expected_refusal(
+    prior: &EtcdBackupModel,
+    planned: &EtcdBackupModel,
+    private: &PrivateState,
+) -> Option<Refusal> {
+    let mut observed = observed(Some(prior), planned, &private.common.findings);
+    let unreachable = unchanged_hosts::<EtcdBackup>(prior, planned, &private.common.unreachable);
+    for (key, host) in &mut observed.hosts {
+        host.take_if(|_| unreachable.contains(key.as_str()));
+        if let Some(facts) =
+            host.as_mut().filter(|it| it.owner.is_us() && prior.directory == planned.directory)
+        {
+            facts.missing_disk = private.missing_disks.get(key.as_str()).cloned();
+        }
+    }
+    steps_of(observed, next, predict).end.refusal()
 }
 
 fn observed(

@@ -13,10 +13,7 @@ use tfplugin::value::Value;
 
 use super::model::{EtcdClusterModel, EtcdMemberModel, complete, has_same_settings, members};
 use super::refresh::refresh;
-use super::{
-    EtcdCluster, PrivateState, is_about_missing_host, outcome, replacement, restore, spec,
-    step_plan, step_text,
-};
+use super::{EtcdCluster, PrivateState, is_about_missing_host, outcome, restore, spec};
 use crate::actions::OwnedResource;
 use crate::actions::ca_rotation::Rotation;
 use crate::actions::ca_rotation::{converge_with_rotation, repair_cas};
@@ -27,21 +24,18 @@ use crate::actions::etcd::{
 use crate::actions::layer::Layer;
 use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
 use crate::provider::{Client, Unresolved};
-use crate::shared::ca_settings::Known;
 use crate::shared::certificates::certificate_spec;
 use crate::shared::etcd_access;
 use crate::shared::fleet::{HostSet, RunInputs, combined_warning};
 use crate::shared::health::Refreshed;
 use crate::shared::host_resource::CommonPrivate;
-use crate::shared::host_resource::instances::lost_hosts;
 use crate::shared::host_resource::{
-    HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
-    differs_only_in_transport, is_edited, known, stopped_by_unreachable_hosts, unknown,
-    with_recorded,
+    HostResource, InputsOf, Job, OnHosts, ResultOf, differs_only_in_transport, known,
+    stopped_by_unreachable_hosts, unknown, with_recorded,
 };
-use crate::shared::hosts::{HostConfig, check_connections};
+use crate::shared::hosts::HostConfig;
 use crate::shared::network::check_network;
-use crate::shared::programs::{programs, warn_of_unverified_download};
+use crate::shared::programs::programs;
 use crate::shared::recorded_config::applied;
 
 /// The result of an apply or a destroy.
@@ -122,66 +116,7 @@ impl HostResource for EtcdCluster {
     }
 
     fn plan(client: &Client, change: &mut Planning<OnHosts<Self>>) -> Diagnostics {
-        let planned = &mut change.planned;
-        let before = change.prior.as_ref().map(|it| &it.state);
-        let adopted = restore::adopt(before, planned, &change.private);
-        if adopted.is_some() || restore::raises_generation(before, planned) != Some(false) {
-            (planned.cluster_id, planned.ca_certificate) = (Value::Unknown, Value::Unknown);
-        }
-        let mut cas = planned.plan_cas(
-            before,
-            &change.private.common.findings,
-            Known::Observed(&change.private.cas),
-        );
-        complete(planned);
-        let mut found = check_connections(&Path::root("members"), Self::hosts(planned), client);
-        found.extend(std::mem::take(&mut cas.errors));
-        found.extend(planned.verify_ca(before, &cas));
-        found.extend(check_create_timeout::<Self>(before, &planned.timeouts));
-        found.extend(replacement::check(before, planned, &change.private));
-        found.extend(restore::check_generation(before, planned, &change.private));
-        let version = before.map(|it| &it.version);
-        found.extend(warn_of_unverified_download(client, Project::Etcd, version, &planned.version));
-        let desired = match spec::desired(planned) {
-            None => {
-                change.private.common.approved =
-                    approve_for_all_hosts::<Self>(&[Kind::Remove, Kind::MoveAside], before);
-                found.extend(step_plan::early_refusal(before, planned).iter().map(spec::explain));
-                return found;
-            }
-            Some(Err(errors)) => {
-                found.extend(errors);
-                return found;
-            }
-            Some(Ok(desired)) => desired,
-        };
-        let prior = change.prior.as_ref().map(|it| &it.state);
-        if let Some((steps, errors)) =
-            restore::plan(client, prior, planned, &desired, &mut change.private)
-        {
-            found.extend(errors);
-            cas.approve(&mut change.private.common.approved);
-            change.steps = steps.into_iter().chain(cas.steps()).collect();
-            return found;
-        }
-        let expected = replacement::expected(prior, planned, &change.private);
-        let step_plan = step_plan::step_plan(prior, planned, &desired, &expected);
-        // Report no refusal if the plan changes nothing.
-        if prior != Some(&*planned) {
-            found.extend(step_plan.refusal.iter().map(spec::explain));
-        }
-        if is_edited(prior, planned) {
-            found.extend(combined_warning(
-                "Reduced fault tolerance of the etcd cluster",
-                warnings(&desired, &step_plan.observed),
-            ));
-        }
-        change.private.common.approved = step_plan.approved;
-        cas.approve(&mut change.private.common.approved);
-        let steps =
-            step_text::describe(&step_plan.steps, prior, planned, &desired, &change.private);
-        change.steps = adopted.into_iter().chain(steps).chain(cas.steps()).collect();
-        found
+        super::plan::plan(client, change)
     }
 
     async fn preview(
@@ -189,7 +124,11 @@ impl HostResource for EtcdCluster {
         change: &Planning<OnHosts<Self>>,
         _: &Context,
     ) -> Diagnostics {
-        restore::preview(client, change).await
+        let mut found = restore::preview(client, change).await;
+        if !found.has_errors() {
+            found.extend(Box::pin(super::clients::preview(client, change)).await);
+        }
+        found
     }
 
     fn health_layer(client: &Client, state: &EtcdClusterModel) -> Option<Layer> {
@@ -213,9 +152,7 @@ impl HostResource for EtcdCluster {
         private: &PrivateState,
         id: &str,
     ) -> Result<RunInputs<RunConfig, HostLayout, Option<RestoreRequest>>, Unresolved> {
-        let lost_hosts = Value::Known(lost_hosts::<Self>(prior, wanted));
-        let desired =
-            known::<Self, _>(spec::desired(&EtcdClusterModel { lost_hosts, ..wanted.clone() }))?;
+        let desired = known::<Self, _>(spec::for_run(prior, wanted))?;
         let all = [Some(wanted), prior].into_iter().flatten();
         let begun = private.begun.parts::<EtcdMemberModel>();
         let HostSet { layouts, targets, locations } = HostSet::out(

@@ -1,6 +1,6 @@
 //! The refresh of an etcd cluster: its files, its membership and the data of its members.
 
-use planner::etcd::{Alarm, HealthIssue};
+use planner::etcd::{Alarm, HealthIssue, Refusal};
 use planner::health::Finding;
 use tfplugin::diagnostics::Diagnostic;
 
@@ -8,7 +8,7 @@ use super::model::{EtcdClusterModel, keys, members};
 use super::{EtcdCluster, PrivateState, access, consistency, degraded, imported, remember};
 use crate::actions::etcd::{
     DataCheck, HostObservation, check_data, drift, has_moved_member, health_issues, is_full,
-    observe_all, query_cluster, query_health,
+    observe_all, query_cluster, query_health, unfinished_restore,
 };
 use crate::actions::is_former;
 use crate::engine::Fleet;
@@ -43,7 +43,11 @@ pub(super) async fn refresh(
     health.retain(|key, _| !is_former(key));
     private.has_quorum =
         cluster.is_some() || health.values().flatten().any(|it| it.problem().is_none());
-    private.unreachable = unchecked.keys().cloned().collect();
+    let line = |(key, refusal): (&String, &Option<Refusal>)| match refusal {
+        Some(Refusal::Damaged { line, .. }) => Some((key.clone(), line.clone())),
+        _ => None,
+    };
+    private.beyond_repair = damaged.iter().filter_map(line).collect();
     let unhealthy =
         health.iter().filter(|it| it.1.as_ref().is_none_or(|it| it.problem().is_some()));
     private.unhealthy = unhealthy.map(|(key, _)| key.clone()).collect();
@@ -70,6 +74,7 @@ pub(super) async fn refresh(
         issues.retain(|it| *it != HealthIssue::Corrupt);
     }
     issues.extend(private.consistency.issue());
+    issues.extend(unfinished_restore(&observations).map(HealthIssue::HalfRestored));
     let refused = || damaged.iter().filter_map(|(key, it)| Some((layouts.get(key)?, it.clone()?)));
     issues.extend(refused().map(|(layout, it)| HealthIssue::Damaged(layout.name.clone(), it)));
     Refreshed {

@@ -1,7 +1,5 @@
 //! The plan for members whose machines are replaced outside the provider, and the guard that protects the quorum.
 
-use std::collections::BTreeSet;
-
 use planner::etcd::quorum;
 use planner::name::List;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
@@ -58,7 +56,7 @@ pub(super) fn tolerance(
     Tolerance {
         failures,
         empty: all.into_iter().filter(|it| is_empty(it)).map(str::to_owned).collect(),
-        unreachable: private.unreachable.clone(),
+        unreachable: private.common.unreachable.clone(),
         unhealthy: unhealthy.cloned().collect(),
         lost_hosts: planned.lost_hosts.or_default(),
         unrecorded,
@@ -123,7 +121,7 @@ pub(super) fn expected(
     expected.degraded.extend(voters.map(|it| (it, DegradedMember::Blank)));
     // The other gone machines have no successor at their key or address.
     let gone = gone_machines::<EtcdCluster>(prior, planned).into_iter();
-    expected.unreachable.extend(gone.filter(|it| !expected.degraded.contains_key(it)));
+    expected.common.unreachable.extend(gone.filter(|it| !expected.degraded.contains_key(it)));
     expected
 }
 
@@ -132,9 +130,7 @@ pub(super) fn forget_repaired(private: &mut PrivateState, run_result: &ResultOf<
     if run_result.stopped.is_none() {
         private.degraded.retain(|_, it| *it != DegradedMember::Corrupt);
         private.consistency.dispute.clear();
-        let failed: [&mut BTreeSet<String>; 2] = [&mut private.unreachable, &mut private.unhealthy];
-        for keys in failed {
-            keys.retain(|it| !run_result.observations.contains_key(it));
-        }
+        private.beyond_repair.retain(|it, _| !run_result.observations.contains_key(it));
+        private.unhealthy.retain(|it| !run_result.observations.contains_key(it));
     }
 }

@@ -18,9 +18,9 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use self::source::ConfiguredSource;
-pub(super) use self::warnings::{preview, warnings};
+pub(super) use self::warnings::{LOOKUP_TIMEOUT, preview, warnings};
 use super::model::{EtcdClusterModel, members};
-use super::{EtcdCluster, PrivateState, moves, step_plan};
+use super::{EtcdCluster, PrivateState, forecast, moves, spec, step_plan};
 use crate::actions::control_plane;
 use crate::actions::etcd::{Consumer, RestoreRequest};
 use crate::engine::{ApprovedChanges, Failures, Fleet, Stopped, plan_lines, steps_of};
@@ -28,7 +28,8 @@ use crate::provider::{Client, Unresolved};
 use crate::shared::explain::refused;
 use crate::shared::host::{HostModel, target};
 use crate::shared::host_resource::HostResource as _;
-use crate::shared::host_resource::instances::gone_machines;
+use crate::shared::host_resource::forecast::expected_failure;
+use crate::shared::host_resource::instances::lost_hosts;
 use crate::shared::import::import_command;
 
 model! {
@@ -62,7 +63,8 @@ model! {
         cluster_resource: Value<String> = optional().check(text("the `id` of an `ha_etcd_cluster`", |it| !it.is_empty())),
         /// Confirms that all writes since the snapshot may be lost. Required while the cluster has a quorum.
         discard_current_data: Value<bool> = optional().default(false),
-        /// Confirms that you have stopped the API servers that the provider cannot reach or does not manage.
+        /// Confirms that you have stopped the API servers that the provider cannot reach or does not manage. Not needed for the machines
+        /// of members in `lost_hosts`.
         clients_stopped: Value<bool> = optional().default(false),
         /// Accepts a database without the checksum that etcd appends to a snapshot, such as a copy of `member/snap/db`. Only its
         /// structure is checked, so a changed value goes unnoticed. Default: `false`.
@@ -243,7 +245,7 @@ pub(super) fn request(
     else {
         return Ok(None);
     };
-    let gone = gone_machines::<EtcdCluster>(prior, planned);
+    let gone = lost_hosts::<EtcdCluster>(prior, planned);
     let gone = prior.into_iter().flat_map(members).filter(|it| gone.contains(it.0));
     let at = Path::root("members");
     let gone = gone.filter_map(|(key, it)| target(it.host.known()?, key, &at, client, None).ok());
@@ -281,13 +283,20 @@ pub(super) fn plan(
     // An interrupted restore may have brought about the quorum by moving members to their new addresses. The apply checks this.
     let may_be_own = wanted.is_from_survivor && moves::changes_address(prior, desired);
     let has_quorum = has_usable_quorum(private, &wanted) && !is_begun && !may_be_own;
-    let (steps, approved, refusal) = step_plan(prior, planned, desired, &wanted, has_quorum);
+    let observed = assumed(prior, planned, desired, &wanted, has_quorum);
+    let (steps, approved, refusal) = step_plan(planned, desired, &wanted, observed.clone());
     private.common.approved = approved;
+    let warning = prior.filter(|_| refusal.is_none()).and_then(|prior| {
+        let (mut observed, desired) = (observed, spec::for_run(Some(prior), planned)?.ok()?);
+        forecast::mark_unreachable(&mut observed.etcd, (prior, planned), private);
+        let (.., refusal) = step_plan(planned, &desired, &wanted, observed);
+        expected_failure::<EtcdCluster>(prior, planned, refusal.as_ref().map(explain))
+    });
     let error = refusal.map(|it| match (&it, import_hint(planned)) {
         (Refusal::NoSurvivor, Some(hint)) if prior.is_none() => explain(&it).hint(&hint),
         _ => explain(&it),
     });
-    let errors = missing_store(planned, client).into_iter().chain(error);
+    let errors = missing_store(planned, client).into_iter().chain(error).chain(warning);
     Some((plan_lines(&steps), errors.collect()))
 }
 
@@ -306,14 +315,14 @@ pub(super) fn cluster_refusal(stopped: &Stopped) -> Option<&planner::etcd::Refus
     Some(refusal)
 }
 
-/// Predicts a restore. Returns its steps, the destructive changes that the plan approves, and the refusal, if any.
-fn step_plan(
+/// Returns the observation from which a restore is predicted, with all hosts answering.
+fn assumed(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
     desired: &Desired,
     wanted: &Wanted,
     has_quorum: bool,
-) -> (Vec<Step>, ApprovedChanges, Option<Refusal>) {
+) -> Observed {
     let mut etcd = step_plan::observed(prior, planned, desired);
     if wanted.is_from_survivor {
         step_plan::assume_same_machines(&mut etcd);
@@ -321,14 +330,18 @@ fn step_plan(
     if !has_quorum {
         etcd.cluster = None;
     }
-    let former: Vec<_> = etcd.former.keys().map(ToString::to_string).collect();
-    let observed = Observed {
-        etcd,
-        progress: BTreeMap::new(),
-        found: None,
-        heard: desired.members.keys().cloned().collect(),
-        clients: Clients::default(),
-    };
+    let heard = desired.members.keys().cloned().collect();
+    Observed { etcd, progress: BTreeMap::new(), found: None, heard, clients: Clients::default() }
+}
+
+/// Predicts a restore. Returns its steps, the destructive changes that the plan approves, and the refusal, if any.
+fn step_plan(
+    planned: &EtcdClusterModel,
+    desired: &Desired,
+    wanted: &Wanted,
+    observed: Observed,
+) -> (Vec<Step>, ApprovedChanges, Option<Refusal>) {
+    let former: Vec<_> = observed.etcd.former.keys().map(ToString::to_string).collect();
     let apply = |it: &mut Observed, step: &Step| predict(desired, wanted, it, step);
     let found = steps_of(observed, |it| next(desired, wanted, it), apply);
     let mut approved = ApprovedChanges::by(&found.steps);
@@ -365,7 +378,7 @@ fn has_usable_quorum(private: &PrivateState, wanted: &Wanted) -> bool {
 /// Converts a refusal into an error at the attribute that it concerns.
 pub(super) fn explain(refusal: &Refusal) -> Diagnostic {
     let path = match refusal.subject() {
-        Subject::Cluster(subject) => super::spec::path(&subject),
+        Subject::Cluster(subject) => spec::path(&subject),
         Subject::Restore(None) => Some(Path::root("restore")),
         Subject::Restore(Some(name)) => Some(at(name)),
     };

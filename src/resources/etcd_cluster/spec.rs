@@ -21,6 +21,7 @@ use crate::provider::Unresolved;
 use crate::shared::certificates;
 use crate::shared::explain::refused;
 use crate::shared::host::HostModel;
+use crate::shared::host_resource::instances::lost_hosts;
 use crate::shared::hosts::cluster_address;
 use crate::shared::secret_environment::{WriteOnly, secrets};
 
@@ -146,6 +147,15 @@ fn invalid_name(key: &str) -> Diagnostic {
 /// Converts a refusal into an error at the attribute that it concerns.
 pub(super) fn explain(refusal: &Refusal) -> Diagnostic {
     refused(refusal.title(), path(&refusal.subject()), refusal)
+}
+
+/// Like [`desired`], but the machines that Terraform destroys count as lost hosts too.
+pub(super) fn for_run(
+    prior: Option<&EtcdClusterModel>,
+    wanted: &EtcdClusterModel,
+) -> Option<Result<Desired, Diagnostics>> {
+    let lost_hosts = lost_hosts::<super::EtcdCluster>(prior, wanted).into();
+    desired(&EtcdClusterModel { lost_hosts, ..wanted.clone() })
 }
 
 /// Returns the attribute path of a refusal's subject, or `None` for the cluster as a whole.

@@ -10,6 +10,7 @@ use planner::etcd::{
 };
 
 use super::degraded::{self, DegradedMember};
+use super::forecast::switch_off;
 use super::model::{EtcdClusterModel, EtcdMemberModel, has_same_settings, members, name};
 use super::spec::placement;
 use super::{EtcdCluster, PrivateState, moves};
@@ -61,7 +62,7 @@ pub(super) fn step_plan(
         }
     }
     // A host that did not answer may be back for the apply, so the steps for a reachable host stay approved.
-    if let Some(without) = with_dead_hosts(start.clone(), &private.unreachable) {
+    if let Some(without) = with_dead_hosts(start.clone(), &private.common.unreachable) {
         let listed = predict_steps(without.clone());
         if listed.end == End::Done {
             (start, found.steps) = (without, listed.steps);
@@ -89,18 +90,15 @@ fn with_dead_hosts(mut observed: Observed, unreachable: &BTreeSet<String>) -> Op
         if stays || !unreachable.contains(name.as_str()) {
             continue;
         }
-        let id = facts.data.map(|it| it.member);
-        if let Some(member) = cluster.members.iter_mut().find(|it| Some(it.id) == id) {
-            member.status = None;
-        }
-        (former.host, has_dead) = (Host::Unreachable { last: None }, true);
+        switch_off(&mut former.host, Some(cluster));
+        has_dead = true;
     }
     elect_leader(cluster);
     has_dead.then_some(observed)
 }
 
 /// Makes the first healthy member the leader, if there is none.
-fn elect_leader(cluster: &mut Cluster) {
+pub(super) fn elect_leader(cluster: &mut Cluster) {
     if !cluster.members.iter().any(Member::is_leader)
         && let Some(first) = cluster.members.iter_mut().find_map(|it| it.status.as_mut())
     {
@@ -202,7 +200,7 @@ pub(super) fn early_refusal(
 }
 
 /// Marks the members whose data is missing, corrupt or damaged in `observed`. Also returns their keys.
-fn with_degraded(
+pub(super) fn with_degraded(
     mut observed: Observed,
     degraded: &degraded::Found,
 ) -> (Observed, BTreeSet<String>) {

@@ -7,6 +7,7 @@
 //!
 //! Testing every change takes minutes, so a normal test run samples only a few. Set `SWEEP=every` to test all of them.
 
+mod forecasts;
 mod instances;
 mod moves;
 

@@ -12,7 +12,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::{BalancerNodeModel, LoadBalancerModel, complete, nodes, with_recorded};
-use super::{LoadBalancer, PrivateState, imported, spec, step_plan};
+use super::{LoadBalancer, PrivateState, forecast, imported, spec, step_plan};
 use crate::actions::SeenHost as _;
 use crate::actions::layer::Layer;
 use crate::actions::load_balancer::{
@@ -26,7 +26,7 @@ use crate::shared::fleet::{HostSet, RunInputs};
 use crate::shared::health::Refreshed;
 use crate::shared::host_key_pins::Locations;
 use crate::shared::host_resource::CommonPrivate;
-use crate::shared::host_resource::instances::lost_hosts;
+use crate::shared::host_resource::forecast::expected_failure;
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
     join, known,
@@ -84,24 +84,29 @@ impl HostResource for LoadBalancer {
         let mut found = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
         let prior = change.prior.as_ref().map(|it| &it.state);
         found.extend(check_create_timeout::<Self>(prior, &planned.timeouts));
-        let desired = match spec::desired(planned) {
+        found.extend(prior.and_then(|it| forecast::refuse_removal(it, planned, &change.private)));
+        let step_plan = match spec::desired(planned) {
             None => {
                 change.private.common.approved =
                     approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
-                let begun = change.private.begun.parts();
-                change.steps = step_plan::lines_with_unknown_ca(prior, planned, &begun);
-                return found;
+                step_plan::with_unknown_ca(prior, planned, &change.private)
             }
             Some(Err(errors)) => {
                 found.extend(errors);
-                return found;
+                None
             }
-            Some(Ok(desired)) => desired,
+            Some(Ok(desired)) => {
+                let step_plan = step_plan::step_plan(prior, planned, &desired, &change.private);
+                found.extend(step_plan.refusal.iter().map(spec::explain));
+                change.private.common.approved = step_plan.approved.clone();
+                Some(step_plan)
+            }
         };
-        let begun = change.private.begun.parts();
-        let step_plan = step_plan::step_plan(prior, planned, &desired, &begun);
-        found.extend(step_plan.refusal.iter().map(spec::explain));
-        change.private.common.approved = step_plan.approved;
+        let Some(step_plan) = step_plan else { return found };
+        if let Some(prior) = prior.filter(|_| !found.has_errors()) {
+            let error = step_plan.expected.map(|it| forecast::explain(&it, planned));
+            found.extend(expected_failure::<Self>(prior, planned, error));
+        }
         change.steps = plan_lines(&step_plan.steps);
         found
     }
@@ -135,9 +140,7 @@ impl HostResource for LoadBalancer {
         private: &PrivateState,
         id: &str,
     ) -> Result<RunInputs<RunConfig, HostLayout>, Unresolved> {
-        let lost_hosts = Value::Known(lost_hosts::<Self>(prior, wanted));
-        let desired =
-            known::<Self, _>(spec::desired(&LoadBalancerModel { lost_hosts, ..wanted.clone() }))?;
+        let desired = known::<Self, _>(spec::for_run(prior, wanted))?;
         let all = [Some(wanted), prior].into_iter().flatten();
         let begun = private.begun.parts::<BalancerNodeModel>();
         let HostSet { layouts, targets, locations } = HostSet::out(
@@ -229,6 +232,7 @@ impl HostResource for LoadBalancer {
             .host_key_pins
             .retain(all().chain(&begun).filter_map(|(_, it)| it.host.known()));
         private.last.retain(|key, _| all().any(|(name, _)| name == key));
+        private.open_files.retain(|key, _| private.last.contains_key(key));
         private
     }
 
@@ -273,6 +277,7 @@ pub(super) fn remember_observations(
     for (key, observation) in observations {
         private.common.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
         private.last.insert(key.clone(), observation.is_current());
+        private.open_files.insert(key.clone(), observation.max_open_files());
     }
 }
 

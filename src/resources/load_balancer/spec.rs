@@ -24,6 +24,7 @@ use crate::provider::Unresolved;
 use crate::shared::checks::ip;
 use crate::shared::explain::refused;
 use crate::shared::host::HostModel;
+use crate::shared::host_resource::instances::lost_hosts;
 use crate::shared::hosts::cluster_address;
 use crate::shared::recorded_config::{self, duration};
 
@@ -248,6 +249,15 @@ fn invalid_value(error: TextError, at: Path) -> Diagnostic {
 /// Converts a refusal into an error at the attribute that causes it.
 pub(super) fn explain(refusal: &Refusal) -> Diagnostic {
     refused(refusal.title(), Some(path(&refusal.subject())), refusal)
+}
+
+/// Like [`desired`], but the machines that Terraform destroys count as lost hosts too.
+pub(super) fn for_run(
+    prior: Option<&LoadBalancerModel>,
+    wanted: &LoadBalancerModel,
+) -> Option<Result<Desired, Diagnostics>> {
+    let lost_hosts = lost_hosts::<super::LoadBalancer>(prior, wanted).into();
+    desired(&LoadBalancerModel { lost_hosts, ..wanted.clone() })
 }
 
 /// Returns the attribute path of a refusal's subject.

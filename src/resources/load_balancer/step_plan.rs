@@ -11,10 +11,10 @@ use planner::load_balancer::{
 use planner::name::Name;
 use tfplugin::value::Value;
 
-use super::LoadBalancer;
 use super::model::{BalancerNodeModel, LoadBalancerModel, nodes};
 use super::spec::desired as specified;
-use crate::engine::{ApprovedChanges, End, plan_lines, steps_of};
+use super::{LoadBalancer, PrivateState, forecast};
+use crate::engine::{ApprovedChanges, End, steps_of};
 use crate::shared::host::HostModel;
 use crate::shared::host_resource::instances::{new_machines, old_machines};
 
@@ -23,6 +23,8 @@ pub(super) struct StepPlan {
     pub(super) steps: Vec<Step>,
     pub(super) approved: ApprovedChanges,
     pub(super) refusal: Option<Refusal>,
+    /// The refusal that the apply would meet on the hosts as the last refresh found them.
+    pub(super) expected: Option<Refusal>,
 }
 
 /// Predicts the steps, assuming that every host is reachable and every backend is healthy.
@@ -30,31 +32,34 @@ pub(super) fn step_plan(
     prior: Option<&LoadBalancerModel>,
     planned: &LoadBalancerModel,
     desired: &Desired,
-    begun: &BTreeMap<String, BalancerNodeModel>,
+    private: &PrivateState,
 ) -> StepPlan {
+    let begun = &private.begun.parts();
     let apply = |it: &mut Observed, step: &Step| predict(desired, it, step);
     let mut seen = observed(prior, planned, desired);
     add_begun(&mut seen, begun);
+    let refreshed = prior.and_then(|it| forecast::step_plan(it, planned, private, seen.clone()));
     let found = steps_of(seen, |it| next(desired, it), apply);
-    let refusal = match found.end {
-        End::Refused(refusal) => Some(refusal),
-        End::Done | End::Waits(_) | End::Endless => None,
-    };
     let mut approved = ApprovedChanges::by(&found.steps);
     // A machine with a new ID may still have its services, so the apply may have to remove some.
     for key in begun.keys().chain(&new_machines::<LoadBalancer>(prior, planned)) {
         approved.add(Kind::Remove, [key.as_str()]);
     }
-    StepPlan { approved, steps: found.steps, refusal }
+    // A host that did not answer may be back for the apply, so the steps on it stay approved.
+    let (steps, expected) = match refreshed {
+        Some(it) if it.end == End::Done => (it.steps, None),
+        other => (found.steps, other.and_then(|it| it.end.refusal())),
+    };
+    StepPlan { approved, steps, refusal: found.end.refusal(), expected }
 }
 
-/// Returns the lines of a plan in which only the backends' CA is unknown, because the same apply creates the control plane or rotates
-/// its CA. Returns no lines if other values are unknown too.
-pub(super) fn lines_with_unknown_ca(
+/// Predicts the steps if only the backends' CA is unknown, because the same apply creates the control plane or rotates its CA. Returns
+/// `None` if other values are unknown too.
+pub(super) fn with_unknown_ca(
     prior: Option<&LoadBalancerModel>,
     planned: &LoadBalancerModel,
-    begun: &BTreeMap<String, BalancerNodeModel>,
-) -> Vec<String> {
+    private: &PrivateState,
+) -> Option<StepPlan> {
     let mut assumed = planned.clone();
     if let Value::Known(check) = &mut assumed.health_check
         && check.ca_certificate.is_unknown()
@@ -62,8 +67,7 @@ pub(super) fn lines_with_unknown_ca(
         // A TCP check needs no CA. Like a new CA, it changes the configuration on every node.
         (check.protocol, check.ca_certificate) = ("tcp".into(), Value::Null);
     }
-    let Some(Ok(desired)) = specified(&assumed) else { return Vec::new() };
-    plan_lines(&step_plan(prior, &assumed, &desired, begun).steps)
+    Some(step_plan(prior, &assumed, &specified(&assumed)?.ok()?, private))
 }
 
 /// Adds the hosts that an interrupted apply started to set up as former nodes, unless the configuration uses them again.

@@ -4,12 +4,17 @@ use std::collections::BTreeMap;
 
 use planner::name::Name;
 use planner::node_pool::{
-    Cluster, Facts, Files, Health, NodeFacts, Observed, Progress, Refusal, Step, next, predict,
+    Action, Cluster, Desired, Facts, Files, Health, NodeFacts, Observed, Progress, Refusal, Step,
+    next, predict,
 };
+use tfplugin::diagnostics::Diagnostic;
+use tfplugin::path::Path;
 
 use super::model::{NodePoolModel, nodes};
-use super::{Need, NodePool, spec};
+use super::{Need, NodePool, PrivateState, spec};
 use crate::engine::{StepPlan, steps_of};
+use crate::shared::explain::refused;
+use crate::shared::host_resource::forecast::unchanged_hosts;
 use crate::shared::host_resource::instances::{gone_machines, new_machines};
 use crate::shared::hosts::{is_machine_known, written_address};
 
@@ -21,6 +26,44 @@ pub(super) fn step_plan(
     needs: &BTreeMap<String, Need>,
 ) -> Option<StepPlan<Step, Refusal>> {
     let desired = spec::desired(planned)?;
+    Some(steps_of(observed(prior, planned, &desired, needs)?, |it| next(&desired, it), predict))
+}
+
+/// Returns the error with which an apply would stop on the hosts as the last refresh found them.
+pub(super) fn expected_error(
+    prior: &NodePoolModel,
+    planned: &NodePoolModel,
+    private: &PrivateState,
+) -> Option<Diagnostic> {
+    let desired = spec::desired(planned)?;
+    let mut observed = observed(Some(prior), planned, &desired, &private.needs)?;
+    observed.cluster.as_mut()?.free_ranges = private.free_ranges.unwrap_or(usize::MAX);
+    let unreachable = unchanged_hosts::<NodePool>(prior, planned, &private.common.unreachable);
+    observed
+        .hosts
+        .iter_mut()
+        .filter(|it| unreachable.contains(it.0.as_str()))
+        .for_each(|it| *it.1 = None);
+    let StepPlan { steps, end } = steps_of(observed, |it| next(&desired, it), predict);
+    if let Some(refusal) = end.refusal() {
+        return Some(refused(refusal.title(), Some(Path::root("nodes")), &refusal));
+    }
+    // Other settings of the kubelet may tolerate the obstacle, and another machine may not have it.
+    let hosts = private.obstacles.keys().cloned().collect();
+    let hosts = unchanged_hosts::<NodePool>(prior, planned, &hosts);
+    let started =
+        steps.iter().filter(|it| it.action == Action::Start && prior.kubelet == planned.kubelet);
+    let mut started = started.flat_map(|it| &it.nodes).filter(|it| hosts.contains(it.as_str()));
+    let obstacle = started.find_map(|it| private.obstacles.get(it.as_str()))?;
+    Some(refused("A host cannot run a kubelet", Some(Path::root("nodes")), format!("{obstacle}.")))
+}
+
+fn observed(
+    prior: Option<&NodePoolModel>,
+    planned: &NodePoolModel,
+    desired: &Desired,
+    needs: &BTreeMap<String, Need>,
+) -> Option<Observed> {
     let replaced = new_machines::<NodePool>(prior, planned);
     let gone = gone_machines::<NodePool>(prior, planned);
     let (nothing, mut observed) = (NodePoolModel::default(), Observed::default());
@@ -101,5 +144,5 @@ pub(super) fn step_plan(
             .insert(name, (!is_gone).then_some(facts));
     }
     observed.cluster = Some(cluster);
-    Some(steps_of(observed, |it| next(&desired, it), predict))
+    Some(observed)
 }

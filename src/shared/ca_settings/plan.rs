@@ -45,6 +45,12 @@ impl CaPlan {
         self.transitions.iter().map(ToString::to_string)
     }
 
+    /// Returns the error of an apply that has phases to perform while these hosts do not answer.
+    pub(crate) fn blocked_by(&self, unreachable: &BTreeSet<String>) -> Option<Diagnostic> {
+        let error = RotationError::Unreachable(unreachable.first()?.clone());
+        (!self.transitions.is_empty()).then(|| refused(error.title(), None, &error))
+    }
+
     /// Approves the phases that remove trust.
     pub(crate) fn approve(&self, approved: &mut ApprovedChanges) {
         for ca in &self.removals {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use planner::health::{About, Findings, Health};
+use planner::health::{About, Health};
 use planner::name::Name;
 use tfplugin::api::{
     Applied, Context, Created, Deleted, ImportKey, Imported, Object, Planning, Read, Resource,
@@ -12,8 +12,9 @@ use tfplugin::api::{
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::value::Value;
 
+use super::forecast::{self, has_drift, needs_no_run};
 use super::instances::{lost_hosts, new_machines};
-use super::private::{approved, repair_steps};
+use super::private::{approved, forget_refresh, repair_steps};
 use super::refresh::{
     check_after_apply, display_name, has_failed_process, refresh, update_inventory,
 };
@@ -70,6 +71,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
         }
         let prior = change.prior.as_ref().map(|it| &it.state);
         let Some(prior) = prior.filter(|it| **it != change.planned) else { return found };
+        found.extend(forecast::of_obstacles::<R>(prior, &change.planned, &findings));
         if needs_no_run::<R>(prior, &change.planned) {
             // An update of state-only attributes starts no run, whatever the last refresh found.
             change.steps.clear();
@@ -80,7 +82,12 @@ impl<R: HostResource> Resource for OnHosts<R> {
     }
 
     fn protects(&self, object: &Object<Self>) -> Diagnostics {
-        protects::<R>(&object.state)
+        let mut found = protects::<R>(&object.state);
+        found.extend(forecast::of_destroy::<R>(
+            &object.state,
+            R::common(&mut object.private.clone()),
+        ));
+        found
     }
 
     async fn read(&self, client: &Client, object: Object<Self>, context: &Context) -> Read<Self> {
@@ -164,7 +171,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
             R::fill_computed(&mut state);
             update_inventory::<R>(client, &id, &state, &run_result.shown);
             let mut private = R::private_state(&run_result, wanted.private, &[&state]);
-            R::common(&mut private).findings = Findings::default();
+            forget_refresh::<R>(&mut private, &state, &run_result);
             (state, private)
         };
         if is_recorded {
@@ -301,15 +308,6 @@ async fn apply_plan<R: HostResource>(
     awaited.extend(replaced);
     let repairs = prior.filter(|it| has_drift::<R>(it)).and_then(|it| R::health_layer(client, it));
     Ok(run_locked::<R>(client, inputs, None, repairs, &awaited, &run).await)
-}
-
-/// Returns true if `planned` differs from `prior` at most in state-only attributes.
-fn needs_no_run<R: HostResource>(prior: &R::Model, planned: &R::Model) -> bool {
-    R::with_recorded(planned, prior.clone()) == *planned
-}
-
-fn has_drift<R: HostResource>(state: &R::Model) -> bool {
-    R::drift(&mut state.clone()).known().is_none_or(|it| !it.is_empty())
 }
 
 fn cluster_lock<R: HostResource>(

@@ -120,7 +120,7 @@ fn gone_keys(before: &[Instance], now: &[Instance]) -> BTreeSet<String> {
 
 /// Returns the keys in `prior` that have no `instance_id`, and whose address is no longer known to be in use. The plan cannot tell
 /// whether Terraform destroys these machines.
-pub(super) fn leaving_machines<R: HostResource>(
+pub(crate) fn leaving_machines<R: HostResource>(
     prior: &R::Model,
     planned: &R::Model,
 ) -> BTreeSet<String> {

@@ -2,6 +2,7 @@
 
 mod crud;
 mod diagnostics;
+pub(crate) mod forecast;
 pub(crate) mod instances;
 mod private;
 mod refresh;

@@ -1,9 +1,11 @@
 //! The part of the private state that all resources on hosts have, and what a plan and an apply conclude from it.
 
+use std::collections::BTreeSet;
+
 use planner::health::{About, Finding, Findings};
 use serde::{Deserialize, Serialize};
 
-use super::HostResource;
+use super::{HostResource, ResultOf};
 use crate::engine::ApprovedChanges;
 use crate::shared::host_key_pins::HostKeyPins;
 
@@ -19,6 +21,22 @@ pub(crate) struct CommonPrivate {
     /// The findings of the last refresh, from which `drift` was written.
     #[serde(default, skip_serializing_if = "Findings::is_empty")]
     pub(crate) findings: Findings,
+    /// The hosts that the last refresh could not check, and that no run has seen since.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) unreachable: BTreeSet<String>,
+}
+
+/// Forgets the results of the last refresh that a successful run has made outdated.
+pub(super) fn forget_refresh<R: HostResource>(
+    private: &mut R::Private,
+    state: &R::Model,
+    run_result: &ResultOf<R>,
+) {
+    let common = R::common(private);
+    common.findings = Findings::default();
+    common.unreachable.retain(|key| {
+        !run_result.observations.contains_key(key) && R::hosts(state).any(|it| it.key == key)
+    });
 }
 
 /// Returns the destructive steps that a create or an update may perform. There are none if the plan did not understand `drift`.

@@ -42,7 +42,8 @@ pub(super) async fn refresh<R: HostResource>(
                 Some(health) => health,
                 None => check(R::health_layer(client, &state)).await.unwrap_or_default(),
             };
-            let advice = advice(&object, &health.advice);
+            let advice = advice(&object, &health);
+            R::common(&mut private).unreachable = refreshed.unchecked.keys().cloned().collect();
             let (findings, warnings) = report(&object, refreshed, health);
             *R::drift(&mut state) = Value::Known(findings.lines());
             R::common(&mut private).findings = findings;

@@ -1,32 +1,30 @@
 //! [Random sequences of operations](testkit::sequences) on hosts in memory.
 //!
+//! Here they also check that an apply succeeds unless its plan has warned.
+//!
 //! `CHANGES=1` in the environment prints each change that an apply makes.
 
 mod hazards;
+mod workspace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use futures_util::future::OptionFuture;
 use planner::control_plane::Postponed;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 use testkit::hosts::FakeHost;
 use testkit::sequences::{
-    self, Config, Credential, Error, Hazards, IDENTITY, Interrupt, Kind, MACHINES, Machine,
-    Outcome, Resource, System,
+    self, Config, Credential, Hazards, IDENTITY, Interrupt, Kind, MACHINES, Machine, Outcome,
+    Resource, System,
 };
-use tfplugin::api::{Saved, erase_resource};
-use tfplugin::value::Datum;
+use tfplugin::api::erase_resource;
 use tokio::runtime::{Builder, Runtime};
-use tokio_util::sync::CancellationToken;
 
-use self::hazards::{Cloud, Maintenance};
-use super::{Terraform, cancellable};
+use self::workspace::Workspace;
+use super::Terraform;
 use crate::actions::fake_stack::{Machines, Stack};
 use crate::actions::machines::SimulatedPrograms as _;
-use crate::provider::Client;
 use crate::resources::control_plane::ControlPlane;
 use crate::resources::etcd_backup::EtcdBackup;
 use crate::resources::etcd_cluster::EtcdCluster;
@@ -66,16 +64,6 @@ fn switch_off(host: &FakeHost) {
     }
 }
 
-/// Returns whether the plan inside an apply keeps every value that was known in the plan that the user saw.
-fn is_consistent(shown: &Datum, planned: &Datum) -> bool {
-    match (shown, planned) {
-        (Datum::Map(shown), Datum::Map(planned)) => {
-            shown.iter().all(|(key, it)| planned.get(key).is_some_and(|now| is_consistent(it, now)))
-        }
-        _ => shown == planned || !shown.is_wholly_known(),
-    }
-}
-
 struct InMemory {
     /// A runtime whose clock advances whenever all tasks wait.
     runtime: Runtime,
@@ -84,129 +72,6 @@ struct InMemory {
     replaced: usize,
     /// The directory with the copies of snapshots.
     directory: TempDir,
-}
-
-/// The three resources of one configuration.
-#[derive(Clone)]
-struct Workspace {
-    machines: Arc<Machines>,
-    resources: BTreeMap<Resource, Terraform>,
-    /// The machines as Terraform resources. `None` in a system without hazards.
-    cloud: Option<Cloud>,
-    /// The maintenance that starts after the next plan.
-    maintenance: Option<Maintenance>,
-}
-
-impl Workspace {
-    /// Returns the configuration of a resource, with `access` of this state or plan of etcd.
-    fn config(&self, config: &Config, resource: Resource, etcd: Option<&Saved>) -> Datum {
-        let host = |machine| {
-            let host_key = self.machines.host(&address(machine)).host_key();
-            // Without `host_key`, the provider pins the first key that it sees.
-            let is_original = host_key == FakeHost::new(&address(machine)).host_key();
-            let host = json!({"address": address(machine), "host_key": (!is_original).then_some(host_key)});
-            self.cloud.as_ref().map_or(host.clone(), |it| it.host(config, machine, host))
-        };
-        let mut arguments = self.resources[&resource].config(&config.arguments(resource, host));
-        if let (Datum::Map(all), Some(name)) = (&mut arguments, resource.etcd_attribute()) {
-            all.insert(name.to_owned(), etcd.unwrap().state.get("access").unwrap().clone());
-        }
-        arguments
-    }
-
-    fn client(&self) -> Client {
-        self.resources[&Resource::Etcd].client(&self.machines)
-    }
-
-    /// Refreshes and plans all resources before anything is applied, as Terraform does. Returns the plans that change something.
-    async fn plan(
-        &mut self,
-        client: &Client,
-        config: &Config,
-        target: Option<Resource>,
-    ) -> Result<BTreeMap<Resource, Saved>, Error> {
-        let mut plans = BTreeMap::new();
-        for resource in Resource::ALL.into_iter().filter(|it| it.is_included_in(target)) {
-            let failed = |text| Error { resource, text };
-            let arguments = self.config(config, resource, plans.get(&Resource::Etcd));
-            let terraform = self.resources.get_mut(&resource).unwrap();
-            terraform.refresh(client).await.map_err(failed)?;
-            plans.insert(resource, terraform.plan(client, &arguments).await.map_err(failed)?);
-        }
-        plans.retain(|resource, planned| self.state(*resource) != Some(&planned.state));
-        Ok(plans)
-    }
-
-    async fn apply(
-        &mut self,
-        config: &Config,
-        target: Option<Resource>,
-        cancelled: &CancellationToken,
-    ) -> Vec<Error> {
-        let client = self.client();
-        let plans = match self.plan(&client, config, target).await {
-            Ok(plans) => plans,
-            Err(error) => return vec![error],
-        };
-        if let Some(cloud) = &mut self.cloud {
-            cloud.apply(config, &self.machines);
-        }
-        let machines = Arc::clone(&self.machines);
-        let maintenance = OptionFuture::from(self.maintenance.take().map(|it| it.start(&machines)));
-        tokio::join!(maintenance, self.apply_plans(&client, config, plans, cancelled)).1
-    }
-
-    async fn apply_plans(
-        &mut self,
-        client: &Client,
-        config: &Config,
-        plans: BTreeMap<Resource, Saved>,
-        cancelled: &CancellationToken,
-    ) -> Vec<Error> {
-        let mut errors: Vec<Error> = Vec::new();
-        for (resource, shown) in plans {
-            if cancelled.is_cancelled() || errors.iter().any(|it| it.resource == Resource::Etcd) {
-                break;
-            }
-            let etcd = self.resources[&Resource::Etcd].stored.as_ref();
-            let arguments = self.config(config, resource, etcd);
-            let has_destroyed = self.cloud.as_ref().is_some_and(|it| it.has_destroyed);
-            let terraform = self.resources.get_mut(&resource).unwrap();
-            let applied = async {
-                // Terraform plans again with the values that are known by now.
-                let planned = terraform.plan(client, &arguments).await;
-                let is_too_late = planned.is_err() && has_destroyed;
-                assert!(!is_too_late, "refused after machines were destroyed: {planned:?}");
-                let planned = planned?;
-                let (first, second) = (&shown.state, &planned.state);
-                assert!(
-                    is_consistent(first, second),
-                    "inconsistent final plan:\n{first:?}\n{second:?}"
-                );
-                let context = cancellable(cancelled.clone());
-                terraform.apply_plan(client, &arguments, &planned, &context).await
-            };
-            errors.extend(Box::pin(applied).await.err().map(|text| Error { resource, text }));
-        }
-        errors
-    }
-
-    /// Returns true if the apply restores the data of a chosen member. That restore stops a cluster that has a quorum.
-    fn begins_restore_from_member(&self, config: &Config) -> bool {
-        let planned = self.config(config, Resource::Etcd, None);
-        let of = |it: &Datum, name: &str| it.get("restore")?.get(name).cloned();
-        of(&planned, "member").is_some_and(|it| !it.is_null())
-            && of(&planned, "generation")
-                != self.state(Resource::Etcd).and_then(|it| of(it, "generation"))
-    }
-
-    fn state(&self, resource: Resource) -> Option<&Datum> {
-        Some(&self.resources[&resource].stored.as_ref()?.state)
-    }
-
-    fn control_plane(&self, attribute: &str) -> Option<&str> {
-        self.state(Resource::ControlPlane)?.get(attribute)?.as_str()
-    }
 }
 
 impl InMemory {
@@ -230,8 +95,14 @@ impl InMemory {
         machines.programs().kubernetes.skips_delays = true;
         let runtime =
             Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
-        let workspace =
-            Workspace { machines, resources: resources.into(), cloud: None, maintenance: None };
+        let workspace = Workspace {
+            machines,
+            resources: resources.into(),
+            cloud: None,
+            maintenance: None,
+            must_succeed: BTreeSet::new(),
+            surprises: Vec::new(),
+        };
         Self { runtime, workspace, replaced: 0, directory }
     }
 
@@ -262,12 +133,20 @@ impl System for InMemory {
         let cancelled = self.workspace.machines.cancels_after(changes);
         self.workspace.resources.values_mut().for_each(|it| it.warnings.clear());
         let stops_all_members = self.workspace.begins_restore_from_member(config);
+        // No refresh can see wrong data before etcd has raised an alarm.
+        let has_wrong_data = self
+            .hazards()
+            .is_some_and(|it| (1..=MACHINES).any(|machine| it.is_corrupt(Machine(machine))));
+        let surprises = self.workspace.surprises.len();
         let apply = Box::pin(self.workspace.apply(config, target, &cancelled));
         let errors = if interrupt.is_some_and(|it| it.kills) {
             self.runtime.block_on(cancelled.run_until_cancelled(apply)).unwrap_or_default()
         } else {
             self.runtime.block_on(apply)
         };
+        if has_wrong_data {
+            self.workspace.surprises.truncate(surprises);
+        }
         if stops_all_members {
             self.with_stack(|it| it.violations().retain(|it| !it.contains("members are left")));
         }
@@ -374,6 +253,11 @@ impl System for InMemory {
 
     fn has_no_violations(&mut self) -> Result<(), String> {
         let _clock = self.runtime.enter();
-        self.workspace.machines.violations().pop().map_or(Ok(()), Err)
+        self.workspace
+            .machines
+            .violations()
+            .pop()
+            .or(self.workspace.surprises.pop())
+            .map_or(Ok(()), Err)
     }
 }

@@ -86,7 +86,7 @@ fn preflight() -> Vec<String> {
         E::Hidden { path: s("/home/etcd"), directory: s("/home") },
         E::UnknownAccess { user: s("etcd"), path: s("/data/etcd"), reason: s("Permission denied") },
         E::Port { address: s("10.0.0.31"), port: 6443 },
-        E::Clock { ahead: -90_000_000_000 },
+        E::Clock(planner::health::clocks::Offset(-900_000_000_000)),
         E::SameMachine(s("etcd-2")),
         E::NoMachine,
     ])

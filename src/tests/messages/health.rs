@@ -1,21 +1,28 @@
 //! Samples of the diagnostics about unhealthy services.
 
+use std::net::IpAddr;
+
 use planner::etcd::{HealthIssue, Obstacle, Refusal};
-use planner::health::{Expiring, Expiry, Fault, Health, Problem};
+use planner::health::clocks::{Offset, check_for_certificates};
+use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Peer, Problem};
 use planner::node_pool::sysctl::{self, Overridden};
 use rcgen::{CertificateParams, DnType, KeyPair, date_time_ymd};
 use tfplugin::diagnostics::Diagnostics;
 
 use super::{listed, s};
 use crate::resources::etcd_cluster::refresh::warning;
-use crate::shared::health::{Refreshed, not_refreshed, report, stays_down, still_down, unhealthy};
+use crate::shared::health::{
+    Refreshed, advice, not_refreshed, report, stays_down, still_down, unhealthy,
+};
+use crate::shared::host_resource::forecast::{destroy_error, failure_warning, obstacles_error};
 
 const OBJECT: &str = "etcd cluster \"prod\"";
 
 pub(super) fn all() -> Vec<String> {
     let address = [10, 0, 0, 100].into();
-    let cut_off =
-        Fault::CutOff { from: s("the etcd member b"), detail: s("10.0.0.12:2380: timed out") };
+    let peer =
+        Peer { role: "the etcd member", name: s("b"), address: ([10, 0, 0, 12], 2380).into() };
+    let cut_off = Fault::Unreached { peer, detail: s("10.0.0.12:2380: timed out") };
     let unresolved = Fault::CutOff {
         from: s("the object store"),
         detail: s("s3.example.test cannot be resolved: Name or service not known"),
@@ -56,15 +63,45 @@ pub(super) fn all() -> Vec<String> {
         .collect();
     problems[1].log = Some(s("walpb: crc mismatch"));
     let looping = Health { problems: vec![problems[1].clone()], ..Health::default() };
-    let health = Health { problems, expiries: expiries(), ..Health::default() };
+    let advisories = vec![
+        Advisory::Clock(s("c"), Offset(-7_200_000_000)),
+        Advisory::LocalClock(Offset(400_000_000_000)),
+    ];
+    let health = Health { problems, advisories, expiries: expiries(), ..Health::default() };
+    let clocks = advice(OBJECT, &health);
 
     let refreshed = Refreshed { warnings: damaged(), ..Refreshed::default() };
     let (drift, mut found) = report(OBJECT, refreshed, health);
     found.extend(unhealthy(OBJECT, &drift.lines(), &Diagnostics::new()).unwrap());
     found.push(stays_down(OBJECT, still_down(&looping).unwrap()));
     found.push(not_refreshed(OBJECT));
+    found.extend(clocks.into_iter().chain(unchecked_hosts()));
+    let errors = [
+        obstacles_error(&[s("c: the host belongs to the etcd cluster \"test\"")]),
+        destroy_error(&[s("c")]),
+    ];
+    found.extend(errors.iter().map(|it| failure_warning(OBJECT, it)));
+    let clocks = check_for_certificates(&[(s("c"), Offset(400_000_000_000))].into()).unwrap_err();
     let exits = Refusal::KeepsExiting { name: "c".parse().unwrap(), line: s("unknown flag: -x") };
-    [listed(found), vec![exits.to_string()]].concat()
+    [listed(found), vec![exits.to_string(), clocks.to_string()]].concat()
+}
+
+/// Returns the warnings for a host that is down, one whose SSH login fails, and one of which nothing is known.
+fn unchecked_hosts() -> Diagnostics {
+    let address = |last: u8| IpAddr::from([10, 0, 0, last]);
+    let peer = Peer { role: "the etcd member", name: s("a"), address: (address(11), 2380).into() };
+    let fault = Fault::Unreached { peer, detail: s("10.0.0.11:2380: timed out") };
+    let mut health =
+        Health { problems: vec![Problem::new("d", "etcd.service", fault)], ..Health::default() };
+    health.topology.addresses = [(s("a"), address(11)), (s("b"), address(12))].into();
+    health.topology.reached.insert(address(12));
+    let unchecked = [
+        ("a", "connection timed out"),
+        ("b", "the key was rejected"),
+        ("c", "sudo asks for a password"),
+    ];
+    let unchecked = unchecked.map(|(host, cause)| (s(host), cause.into())).into();
+    report(OBJECT, Refreshed { unchecked, ..Refreshed::default() }, health).1
 }
 
 fn sysctl(live: &str, file: Option<&str>) -> Fault {
@@ -97,7 +134,10 @@ fn damaged() -> Diagnostics {
     [Obstacle::NoQuorum, Obstacle::HashesDiffer, no_room]
         .map(issue)
         .iter()
-        .chain([&HealthIssue::Inconsistent(vec![vec![s("a")], vec![s("b")]])])
+        .chain([
+            &HealthIssue::Inconsistent(vec![vec![s("a")], vec![s("b")]]),
+            &HealthIssue::HalfRestored(2),
+        ])
         .map(warning)
         .collect()
 }

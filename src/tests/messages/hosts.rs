@@ -40,7 +40,7 @@ use crate::shared::host::{HostModel, target};
 use crate::shared::host_resource::{HostResource, OnHosts};
 use crate::shared::import::{ImportTarget, unrecorded};
 use crate::shared::network;
-use crate::shared::unusable_hosts::{skipped, unobserved};
+use crate::shared::unusable_hosts::skipped;
 use crate::tests::fake_engine::Terraform;
 
 fn unreachable_error() -> HostError {
@@ -207,7 +207,6 @@ pub(super) async fn unreachable() -> Vec<String> {
     found.extend(EtcdClient.open(&client, read(&cluster), &context).await.err().unwrap());
     let nodes = read(&control_plane("prod"));
     found.extend(Kubeconfig.open(&client, nodes, &context).await.err().unwrap());
-    found.extend(unobserved(&BTreeMap::from([(s("etcd-2"), "connection timed out".into())])));
     found.extend(load_balancer::tests::notices());
     found.extend(etcd_backup::tests::notices());
     listed(found)

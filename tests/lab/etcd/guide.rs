@@ -16,7 +16,7 @@ struct Reader {
     on: Cluster,
     /// The unread part of the guide.
     rest: &'static str,
-    /// The configuration of the section "Prepare for a disaster", which accompanies the cluster.
+    /// The configuration of the section "Without the module", which accompanies the cluster.
     before: String,
     cluster: String,
     /// Entries of the variable `host_keys` for the rebuilt machines.
@@ -145,11 +145,12 @@ fn follows_guide_to_disaster_recovery() {
     let (_, provider) = provider.split_once("provider \"ha\"").unwrap();
     on.at.provider(&format!("provider \"ha\"{provider}"));
     let mut reader = Reader::new(on);
-    reader.section("etcd has lost quorum");
-    reader.cluster = reader.block("terraform");
+    // Without API servers, the test takes a fraction of the time.
+    reader.section("Without the module");
+    let (before, cluster) = (reader.block("terraform"), reader.block("terraform"));
+    reader.cluster.clone_from(&cluster);
     reader.rest = GUIDE;
     reader.section("Prepare for a disaster");
-    let before = reader.block("terraform");
     let with_trigger = |number: u32| {
         let more =
             format!("retention = {{ last = 7, daily = 14 }}\n  triggers = {{ it = {number} }}");
@@ -177,8 +178,10 @@ fn follows_guide_to_disaster_recovery() {
     reader.rebuild(&[1, 2]);
     reader.restore(None);
     reader.on.at.plan().run.prints("service on a has no quorum");
-    reader.cluster = reader.block("terraform");
-    reader.configure(&reader.cluster);
+    let module = reader.block("hcl");
+    let (_, arguments) = module.split_once("  # Members whose").unwrap();
+    assert!(cluster.ends_with(arguments), "the module and the resource get different arguments");
+    reader.configure(&cluster);
     let shown = reader.follow();
     let key = reader.host_keys[0].split(' ').nth(3).unwrap();
     assert!(shown.contains(key.trim_end_matches('"')), "{shown}");

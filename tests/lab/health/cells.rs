@@ -23,7 +23,7 @@ const SERVICES: [Service; 15] = [
     Service {
         host: "c",
         unit: "etcd-prod",
-        cut: Some(("tcp dport 2380", "etcd-prod.service on c cannot reach the etcd member a")),
+        cut: Some(("tcp dport 2380", "c is cut off from a, b")),
     },
     Service {
         host: "d",

@@ -103,12 +103,12 @@ impl Api {
         Ok((answer.status != StatusCode::OK).then(|| failed_checks(&answer.text)))
     }
 
-    /// Connects to a controller manager or a scheduler. Each creates a certificate of its own when it starts, so the server is
-    /// not verified and no credentials are sent.
+    /// Connects without verifying the server, and without credentials. That suits a controller manager or a scheduler, which creates a
+    /// certificate of its own when it starts, and a probe that only asks whether a server is ready.
     ///
     /// # Errors
     /// The server does not answer.
-    pub async fn open_controller(
+    pub async fn open_anonymous(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         address: IpAddr,
     ) -> Result<Self, CallError> {
@@ -122,6 +122,15 @@ impl Api {
     pub async fn reaches_api_server(&self) -> bool {
         let answer = timeout(OPEN_TIMEOUT, self.send(Method::GET, "/metrics/slis", None)).await;
         matches!(answer, Ok(Ok(it)) if !it.status.is_server_error())
+    }
+
+    /// Returns true unless `/readyz` reports a server error. A server that rejects the client counts as ready, so this needs no
+    /// credentials.
+    ///
+    /// # Errors
+    /// The server does not answer.
+    pub async fn is_ready_or_refuses(&self) -> Result<bool, CallError> {
+        Ok(!self.send(Method::GET, "/readyz", None).await?.status.is_server_error())
     }
 
     /// Returns the server's version, such as `1.34.4`.

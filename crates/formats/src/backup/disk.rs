@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
 use sha256::{Sha256, hex};
 
 use crate::disk::Disk;
 
 /// A snapshot directory whose disk is not mounted.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MissingDisk {
     directory: String,
     disk: Disk,

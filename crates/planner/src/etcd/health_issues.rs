@@ -32,6 +32,8 @@ pub enum HealthIssue {
     Lost(Vec<Name>),
     /// So many hosts have changed their addresses that the members cannot form a quorum.
     AddressesGone(Vec<(Name, IpAddr)>),
+    /// The restore of this generation was interrupted after a host had switched to its data.
+    HalfRestored(u64),
     /// A voter that is not in `members`.
     UnmanagedVoter(String),
     /// A member runs a newer version than is configured. Members are never downgraded.
@@ -90,6 +92,7 @@ impl HealthIssue {
             Self::AddressesGone(_) => {
                 "the hosts no longer have their members' addresses".to_owned()
             }
+            Self::HalfRestored(_) => "a restore is unfinished".to_owned(),
             Self::UnmanagedVoter(label) => format!("the voting member {label} is not in `members`"),
             Self::Newer { name, .. } => {
                 format!("{name} runs a newer etcd version than is configured")
@@ -112,6 +115,10 @@ impl fmt::Display for HealthIssue {
                 List(names)
             ),
             Self::AddressesGone(gone) => write!(f, "{}", Refusal::AddressesGone(gone.clone())),
+            Self::HalfRestored(generation) => write!(
+                f,
+                "the restore of generation {generation} was interrupted, and an apply refuses any other change until it is finished: apply with the same `restore` and `members` again"
+            ),
             Self::UnmanagedVoter(label) => write!(f, "{}", Refusal::UnmanagedVoter(label.clone())),
             Self::Newer { name, found, specified } => write!(
                 f,

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::host::Owner;
+
 /// One difference. Its `Display` is a line of the attribute `drift`. A plan decides by `host` and `about`, never by the text.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Finding {
@@ -24,6 +26,8 @@ pub enum About {
     Deployment,
     /// The host has no record of the resource, so its services cannot be checked.
     NoRecord,
+    /// A condition on the host because of which an apply refuses to continue.
+    Obstacle,
     /// An unfinished rotation of a CA, whose repair may change the CA's outputs.
     CaRotation,
     /// Keys whose repair may seal the recovery bundle again.
@@ -54,6 +58,19 @@ impl Finding {
     /// Creates a finding about the deployment on one host.
     pub fn on(host: impl fmt::Display, text: impl fmt::Display) -> Self {
         Self { host: Some(host.to_string()), ..Self::new(text) }
+    }
+
+    /// Creates the finding for a host that the resource does not own. `resource` completes "no record of", as in "the cluster".
+    pub fn not_owned(host: impl fmt::Display, owner: &Owner, resource: &str) -> Self {
+        let (text, about) = match owner {
+            Owner::Foreign(other) => (format!("the host belongs to {other}"), About::Obstacle),
+            Owner::Newer(_) => (
+                format!("a newer provider version has written the record of {resource}"),
+                About::Obstacle,
+            ),
+            _ => (format!("the host has no record of {resource}"), About::NoRecord),
+        };
+        Self::on(host, text).about(about)
     }
 
     /// Sets the subject.

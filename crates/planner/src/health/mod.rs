@@ -2,6 +2,9 @@
 //!
 //! A refresh, the status data sources and the `status` command all report the same [`Health`].
 
+mod advisory;
+pub mod clocks;
+pub mod diagnosis;
 mod expiry;
 mod finding;
 mod problem;
@@ -9,11 +12,13 @@ pub mod repair;
 mod service;
 mod unusable;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 
+pub use self::advisory::Advisory;
 pub use self::expiry::{Expiring, Expiry};
 pub use self::finding::{About, Finding, Findings};
-pub use self::problem::{Fault, Problem};
+pub use self::problem::{Fault, Peer, Problem};
 pub use self::service::{Activity, Service, Verdict};
 pub use self::unusable::{CommonCause, Unusable};
 
@@ -26,15 +31,49 @@ pub struct Health {
     pub problems: Vec<Problem>,
     /// Findings about services that still work, such as a pending restart. They are reported, but do not make the resource unhealthy.
     pub advice: Vec<Problem>,
+    /// Advice that concerns no single service.
+    pub advisories: Vec<Advisory>,
     /// Certificates that only the user can replace.
     pub expiries: Vec<Expiry>,
     /// Active alarms of etcd, such as "b: NOSPACE".
     pub alarms: Vec<String>,
     /// The number of hosts that can fail now, whichever they are, without an outage. Also 0 during an outage.
     pub tolerated_failures: usize,
+    /// The facts by which a [diagnosis] tells causes from their effects.
+    pub topology: Topology,
+}
+
+/// The places of a resource's services in the network, and the connections that work.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Topology {
+    /// The IP address of each host, if it is known.
+    pub addresses: BTreeMap<String, IpAddr>,
+    /// The port at which the next layer uses the hosts.
+    pub port: u16,
+    /// The hosts on which the main service does its work.
+    pub working: BTreeSet<String>,
+    /// The servers of the layer below. The resource needs one of them.
+    pub upstream: BTreeSet<SocketAddr>,
+    /// The machines that have answered a connection from one of the hosts.
+    pub reached: BTreeSet<IpAddr>,
 }
 
 impl Health {
+    /// Returns true if no host that was checked does the resource's work, or if etcd refuses writes.
+    pub fn is_down(&self) -> bool {
+        !self.alarms.is_empty()
+            || self.topology.working.is_empty() && self.hosts.values().any(Result::is_ok)
+    }
+
+    /// Lists the hosts that were checked, and have no problem that `counts`.
+    pub fn hosts_without(&self, counts: impl Fn(&Problem) -> bool) -> BTreeSet<String> {
+        let has_problem =
+            |host: &String| self.problems.iter().any(|it| it.host == *host && counts(it));
+        let hosts =
+            self.hosts.iter().filter(|(host, checked)| checked.is_ok() && !has_problem(host));
+        hosts.map(|it| it.0.clone()).collect()
+    }
+
     /// Lists all problems, one sentence each. The list is empty if the resource is healthy.
     pub fn sentences(&self) -> Vec<String> {
         let unchecked = self.hosts.iter().filter_map(|(host, it)| Some((host, it.as_ref().err()?)));
@@ -49,11 +88,8 @@ impl Health {
 
     /// Counts the hosts that were checked and on which none of these services has an outage.
     pub fn serving(&self, services: &[&str]) -> usize {
-        let is_down = |host: &String| {
-            let mut outages = self.problems.iter().filter(|it| it.fault.is_outage());
-            outages.any(|it| it.host == *host && services.contains(&it.service.as_str()))
-        };
-        self.hosts.iter().filter(|(host, checked)| checked.is_ok() && !is_down(host)).count()
+        self.hosts_without(|it| it.fault.is_outage() && services.contains(&it.service.as_str()))
+            .len()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The problems that a service can have, with their descriptions and remedies.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::Finding;
@@ -29,6 +29,17 @@ pub struct Problem {
     pub log: Option<String>,
 }
 
+/// A server of the cluster to which a service connects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    /// The words before the name in a message, such as "the etcd member".
+    pub role: &'static str,
+    /// The name of the member or backend.
+    pub name: String,
+    /// The address to which the service connects.
+    pub address: SocketAddr,
+}
+
 /// A kind of problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
@@ -50,8 +61,15 @@ pub enum Fault {
     OutOfMemory,
     /// The service cannot reach something that it depends on.
     CutOff {
-        /// The dependency, such as "the etcd member b".
+        /// The dependency, such as "the object store".
         from: String,
+        /// The address and the error.
+        detail: String,
+    },
+    /// The service cannot reach one server of the cluster.
+    Unreached {
+        /// The server.
+        peer: Peer,
         /// The address and the error.
         detail: String,
     },
@@ -174,6 +192,9 @@ impl Fault {
             Self::OutOfDisk => "exits because its disk is full",
             Self::OutOfMemory => "exits for lack of memory",
             Self::CutOff { from, .. } => return format!("cannot reach {from}"),
+            Self::Unreached { peer, .. } => {
+                return format!("cannot reach {} {}", peer.role, peer.name);
+            }
             Self::NoQuorum => "has no quorum",
             Self::NoRunc => "cannot start containers without runc",
             Self::SharedAddress(_) => "holds the virtual IP together with another node",
@@ -197,24 +218,50 @@ impl Fault {
         .to_owned()
     }
 
-    /// Returns the next action for a fault that the user has to repair, or `None` if an apply can repair it.
-    pub fn advice(&self, service: &str) -> Option<String> {
-        Some(match self {
+    /// Returns true if an apply repairs the fault, which makes it drift. The user has to repair the others.
+    pub fn is_repairable(&self) -> bool {
+        matches!(
+            self,
             Self::Stopped
-            | Self::RestartLoop
-            | Self::Frozen
-            | Self::Disabled
-            | Self::NoAnswer
-            | Self::NotReady(_) => return None,
+                | Self::RestartLoop
+                | Self::Frozen
+                | Self::Disabled
+                | Self::NoAnswer
+                | Self::NotReady(_)
+        )
+    }
+
+    /// Returns true if the fault says that something else, on which the service depends, does not work.
+    pub fn is_about_dependency(&self) -> bool {
+        matches!(
+            self,
+            Self::CutOff { .. }
+                | Self::Unreached { .. }
+                | Self::NotReady(_)
+                | Self::VrrpFault
+                | Self::UnheldAddress(_)
+        )
+    }
+
+    /// Returns the next action.
+    pub fn advice(&self, service: &str) -> String {
+        match self {
+            Self::Stopped | Self::Frozen | Self::NoAnswer | Self::NotReady(_) => {
+                format!("Run `terraform apply`, which repairs this. If Terraform cannot run, use `systemctl restart {service}` on that host.")
+            }
+            Self::Disabled => "Run `terraform apply`, which enables the service without a restart.".to_owned(),
+            Self::RestartLoop => {
+                format!("Run `terraform apply`, which repairs edited files and damaged etcd data. If the service still exits, `journalctl -u {service}` on that host shows why.")
+            }
             Self::OutOfDisk | Self::DiskNearlyFull { .. } => {
                 "Free space on that disk, or enlarge it. `df -h` on the host shows the usage.".to_owned()
             }
             Self::OutOfMemory => "Free memory on that host, or add more memory.".to_owned(),
-            Self::CutOff { .. } => {
+            Self::CutOff { .. } | Self::Unreached { .. } => {
                 "Check that the target is running, then check the firewalls and routes between the two hosts. The service reconnects without an apply.".to_owned()
             }
             Self::NoQuorum => {
-                "Bring back the hosts of the other members, or restore a snapshot. Without a quorum, an apply only starts members that are down.".to_owned()
+                "Bring back the other members: start their hosts, and apply if their etcd is stopped. Only if their data is lost for good, set `restore` with `from = \"survivor\"`.".to_owned()
             }
             Self::NoRunc => "Reinstall the package `runc` on that host.".to_owned(),
             Self::SharedAddress(_) => {
@@ -245,15 +292,17 @@ impl Fault {
                 "Make that host a node, or repair its kube-proxy and pod network. Until then, its API server gets new clients only if no other is available.".to_owned()
             }
             Self::Sysctl(it) => it.advice(),
-        })
+        }
     }
 
-    fn measurement(&self) -> Option<String> {
+    pub(super) fn measurement(&self) -> Option<String> {
         Some(match self {
             Self::NotReady(checks) if !checks.is_empty() => {
                 format!("failed checks: {}", List(checks))
             }
-            Self::CutOff { detail, .. } | Self::SilentPeer { detail, .. } => detail.clone(),
+            Self::CutOff { detail, .. }
+            | Self::Unreached { detail, .. }
+            | Self::SilentPeer { detail, .. } => detail.clone(),
             Self::Withholds(_) => {
                 "its host does not reach Services, so webhooks would fail".to_owned()
             }
@@ -322,7 +371,6 @@ mod tests {
             other.to_string(),
             "c: x.service exits at every start; its log says: panic: bad"
         );
-        assert_eq!(other.fault.advice("x.service"), None);
-        assert!(Fault::OutOfDisk.advice("x.service").is_some());
+        assert!(other.fault.is_repairable() && !Fault::OutOfDisk.is_repairable());
     }
 }

@@ -55,17 +55,17 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         Step::SaveLastGood { host } => one(host, &|it| it.good = FileState::Desired),
         Step::StartKeepalived { host } | Step::ReloadKeepalived { host } => {
             one(host, &|it| it.keepalived = Keepalived::Running { is_current: true });
-            hand_over(observed);
+            observed.hand_over();
         }
         Step::StopKeepalived { host } => {
             one(host, &|it| (it.keepalived, it.holds) = (Keepalived::Stopped, false));
-            hand_over(observed);
+            observed.hand_over();
         }
         Step::StopFormerKeepalived { host } => {
             if let Some(Node::Seen(facts)) = observed.former.get_mut(host) {
                 (facts.keepalived, facts.holds) = (Keepalived::Stopped, false);
             }
-            hand_over(observed);
+            observed.hand_over();
         }
         Step::RemoveKeepalived { host } => {
             one(host, &|it| (it.keepalived, it.holds) = (Keepalived::Absent, false));
@@ -119,16 +119,18 @@ fn change(facts: &mut Facts, names: &[Name], to: &dyn Fn(&Name) -> Option<Backen
     }
 }
 
-/// Gives the virtual IP to a node that runs keepalived, if no node holds it.
-fn hand_over(observed: &mut Observed) {
-    let mut all: Vec<_> = observed.nodes.values_mut().chain(observed.former.values_mut()).collect();
-    let is_held = all.iter().any(|node| node.seen().is_some_and(|it| it.holds));
-    let standby = all.iter_mut().find_map(|it| match it {
-        Node::Seen(facts) if facts.runs_keepalived() => Some(facts),
-        _ => None,
-    });
-    if let Some(standby) = standby.filter(|_| !is_held) {
-        standby.holds = true;
+impl Observed {
+    /// Gives the virtual IP to a node that runs keepalived, if no node holds it.
+    pub fn hand_over(&mut self) {
+        let mut all: Vec<_> = self.nodes.values_mut().chain(self.former.values_mut()).collect();
+        let is_held = all.iter().any(|node| node.seen().is_some_and(|it| it.holds));
+        let standby = all.iter_mut().find_map(|it| match it {
+            Node::Seen(facts) if facts.runs_keepalived() => Some(facts),
+            _ => None,
+        });
+        if let Some(standby) = standby.filter(|_| !is_held) {
+            standby.holds = true;
+        }
     }
 }
 

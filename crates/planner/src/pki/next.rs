@@ -19,15 +19,24 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     plan(desired, observed).unwrap_or_else(Next::Refuse)
 }
 
-/// Returns the differences on the hosts that answered, such as "a: server certificate expires on 2027-02-03".
-pub fn drift(desired: &Desired, observed: &Observed) -> Vec<Finding> {
-    let Ok(Some((_, ca))) = ca(desired, observed) else {
-        return vec![Finding::new("the CA is missing or unreadable, or it differs between hosts")];
+/// Returns the differences on the hosts that answered, such as "a: server certificate expires on 2027-02-03". `title` names the CA, as in
+/// "the front proxy CA".
+pub fn drift(desired: &Desired, observed: &Observed, title: &str) -> Vec<Finding> {
+    let ca = match ca(desired, observed) {
+        Ok(Some((_, ca))) => ca,
+        Ok(None) => return vec![Finding::new(format!("{title} is missing"))],
+        Err(refusal) => return vec![Finding::new(format!("{title} cannot be used: {refusal}"))],
     };
     let mut found = Vec::new();
     for (host, spec, seen) in specified(desired, observed) {
         if !has_ca(spec, seen) {
-            found.push(Finding::on(host, "the CA is missing"));
+            // A host that only trusts the CA has another copy during each phase of a rotation, until an apply has reached it.
+            let text = if spec.holds_ca {
+                format!("{title} is missing")
+            } else {
+                format!("its copy of {title} is not up to date")
+            };
+            found.push(Finding::on(host, text));
         }
         for (name, profile) in &spec.leaves {
             let pair = leaf(seen, name);
@@ -295,6 +304,7 @@ mod tests {
             crate::health::Findings(drift(
                 &desired("a b -c"),
                 &Fleet::of(hosts, &ca, &other).observed(),
+                "the CA",
             ))
             .lines()
         };
@@ -310,7 +320,9 @@ mod tests {
         );
         assert_eq!(
             drift("a:l b: c:"),
-            ["the CA is missing or unreadable, or it differs between hosts"]
+            [
+                "the CA cannot be used: no host has the complete CA any more, but a still has a server certificate. Restore the CA's directory from a copy, or start again by removing the remaining CA files and certificates from all hosts"
+            ]
         );
     }
 

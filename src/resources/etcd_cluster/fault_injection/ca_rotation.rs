@@ -34,11 +34,9 @@ async fn waits_for_control_plane() {
     engine.apply(&machines, Some(&rotated("a1", true))).await.unwrap();
 
     let (mut end, changes) = (rotated("a1", false), machines.changes().len());
-    let why = engine.apply(&machines, Some(&end)).await.unwrap_err();
-    assert!(why.contains("\"api\" still uses the previous CA of etcd on n"), "{why}");
+    engine.foresees(&machines, &end, "\"api\" still uses the previous CA of etcd on n").await;
     node.set_unreachable(true);
-    let why = engine.apply(&machines, Some(&end)).await.unwrap_err();
-    assert!(why.contains("set `clients_trust_new_ca = true`"), "{why}");
+    engine.foresees(&machines, &end, "set `clients_trust_new_ca = true`").await;
     assert_eq!(machines.changes()[changes..], [""; 0]);
 
     machines.keep_checkpoints();

@@ -22,7 +22,7 @@ fn after(event: fn(&Machines)) -> Scenario {
     Scenario { event, ..scenario(&[config()], config()) }
 }
 
-fn damage(machines: &Machines) {
+pub(super) fn damage(machines: &Machines) {
     machines.host(HOSTS[2]).edit(DATA, b"damaged");
     machines.host(HOSTS[2]).restart_in_loop(UNIT, "panic: walpb: crc mismatch");
 }

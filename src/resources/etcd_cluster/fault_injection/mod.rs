@@ -3,8 +3,10 @@
 mod addresses;
 mod binaries;
 mod ca_rotation;
+mod clocks;
 mod corruption;
 mod destroyed_machines;
+mod forecasts;
 mod health;
 mod instances;
 mod pace;

@@ -16,7 +16,7 @@ use crate::shared::fleet::{combined_warning, fleet};
 use crate::shared::host_resource::{HostResource as _, OnHosts};
 
 /// The time for which a plan waits for the hosts and the object store.
-pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
+pub(in crate::resources::etcd_cluster) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Makes one warning of the paragraphs under each title.
 pub(in crate::resources::etcd_cluster) fn warnings(

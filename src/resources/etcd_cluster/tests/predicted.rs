@@ -140,7 +140,7 @@ fn lists_restart_of_drifted_member() {
     let drift = Value::Known(vec!["b: etcd-prod.service runs with outdated settings".to_owned()]);
     let prior = EtcdClusterModel { drift, ..planned.clone() };
     let address = [192, 0, 2, 2].into();
-    let last = Last { version: "3.6.16".to_owned(), address, is_current: false };
+    let last = Last { version: "3.6.16".to_owned(), address, is_current: false, memory: None };
     let last = BTreeMap::from([("b".to_owned(), last)]);
     let private = PrivateState { last, ..PrivateState::default() };
     let lines = |prior: &EtcdClusterModel| {
@@ -182,7 +182,10 @@ async fn announces_possible_restart_of_api_servers() {
 async fn lists_removal_of_dead_member_first() {
     let dead = std::collections::BTreeSet::from(["a".to_owned()]);
     let private = PrivateState {
-        unreachable: dead.clone(),
+        common: crate::shared::host_resource::CommonPrivate {
+            unreachable: dead.clone(),
+            ..Default::default()
+        },
         unhealthy: dead,
         has_consumers: true,
         ..PrivateState::default()

@@ -17,7 +17,7 @@ fn with_ids(ids: &str) -> Json {
 fn refreshed(health: &str) -> PrivateState {
     let mut private = PrivateState::default();
     for (key, it) in "abcde".chars().map(String::from).zip(health.chars()) {
-        private.unreachable.extend((it == 'u').then(|| key.clone()));
+        private.common.unreachable.extend((it == 'u').then(|| key.clone()));
         private.unhealthy.extend((it != '.').then(|| key.clone()));
         private.degraded.extend((it == 'e').then_some((key, DegradedMember::Blank)));
     }

@@ -52,12 +52,14 @@ pub(crate) fn refused(refusal: &Refusal) -> Diagnostic {
     spec::explain(refusal)
 }
 
-/// Returns one sample of each warning that an apply gives about degraded nodes.
+/// Returns one sample of each message that an apply gives about degraded nodes.
 pub(crate) fn notices() -> Vec<Diagnostic> {
     let (one, other) = ("lb-1".to_owned(), "lb-2".to_owned());
+    let lost = Refusal::UnreachableLeaving(vec![one.parse().unwrap()]);
     vec![
         lifecycle::no_healthy_backend_warning(&one),
         lifecycle::multiple_holders_warning(&[&one, &other]),
+        forecast::explain(&lost, &applied(&json!({})).0),
     ]
 }
 

@@ -1,0 +1,67 @@
+//! Advice about a whole resource that works.
+
+use std::fmt;
+
+use super::clocks::Offset;
+
+/// A piece of advice. Its `Display` states the problem.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Advisory {
+    /// The clock of this host differs from those of the other hosts.
+    Clock(String, Offset),
+    /// The clocks of the hosts differ from that of the provider by more than certificates tolerate.
+    LocalClock(Offset),
+    /// No member of the etcd cluster has the settings of a backup.
+    NoBackup,
+    /// The control plane has no `recovery_recipients`.
+    NoRecoveryBundle,
+}
+
+impl Advisory {
+    /// Returns the title of a plan's warning, or `None` for advice that only `status` gives. The title names no resource, so that
+    /// Terraform merges the warnings of all resources on a host.
+    pub fn title(&self) -> Option<String> {
+        match self {
+            Self::Clock(host, _) => {
+                Some(format!("The clock of {host} differs from those of the other hosts"))
+            }
+            Self::LocalClock(_) => {
+                Some("The clocks of the hosts differ from that of this machine".to_owned())
+            }
+            Self::NoBackup | Self::NoRecoveryBundle => None,
+        }
+    }
+
+    /// Returns the consequence and the next action.
+    pub fn advice(&self) -> &'static str {
+        match self {
+            Self::Clock(..) => {
+                "Above 5 minutes, other hosts reject its new certificates and tokens. Run `timedatectl set-ntp true` on that host."
+            }
+            Self::LocalClock(_) => {
+                "An apply can repair services, but issues no certificate. Run `timedatectl set-ntp true` on the machine whose time is wrong."
+            }
+            Self::NoBackup => {
+                "Deleted or lost data cannot be restored. Set `backup` in the module, or add an `ha_etcd_backup`."
+            }
+            Self::NoRecoveryBundle => {
+                "If all nodes are lost, so are the CAs and the key of the Secrets. Set `recovery_recipients`, and keep a copy of `recovery_bundle`."
+            }
+        }
+    }
+}
+
+impl fmt::Display for Advisory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Clock(host, offset) => {
+                write!(f, "{host}: its clock is {offset} those of the other hosts")
+            }
+            Self::LocalClock(offset) => {
+                write!(f, "the clocks of the hosts are {offset} that of this machine")
+            }
+            Self::NoBackup => f.write_str("the cluster has no backup"),
+            Self::NoRecoveryBundle => f.write_str("the keys have no recovery bundle"),
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Diagnoses of a stacked cluster on the hosts a, b and c, with load balancers on a and b.
+
+use super::*;
+use crate::health::Topology;
+
+const ETCD: usize = 0;
+const API: usize = 1;
+const BALANCER: usize = 2;
+const SERVICES: [&str; 3] = ["etcd", "kube-apiserver", "haproxy"];
+const PORTS: [u16; 3] = [2379, 6443, 0];
+
+fn ip(host: char) -> IpAddr {
+    [10, 0, 0, host as u8].into()
+}
+
+struct Cluster([Health; 3]);
+
+impl Cluster {
+    fn healthy() -> Self {
+        let layer = |at: usize, hosts: &str| {
+            let below = at.checked_sub(1).into_iter();
+            let topology = Topology {
+                addresses: hosts.chars().map(|it| (it.to_string(), ip(it))).collect(),
+                port: PORTS[at],
+                working: hosts.chars().map(String::from).collect(),
+                upstream: below
+                    .flat_map(|below| {
+                        "abc".chars().map(move |it| SocketAddr::new(ip(it), PORTS[below]))
+                    })
+                    .collect(),
+                reached: "abc".chars().map(ip).collect(),
+            };
+            Health {
+                hosts: hosts.chars().map(|it| (it.to_string(), Ok(()))).collect(),
+                topology,
+                ..Health::default()
+            }
+        };
+        Self([layer(ETCD, "abc"), layer(API, "abc"), layer(BALANCER, "ab")])
+    }
+
+    /// Gives these hosts a fault with which their service does not work.
+    fn fails(&mut self, layer: usize, hosts: &str, fault: &Fault) -> &mut Self {
+        for host in hosts.chars().map(String::from) {
+            self.0[layer].topology.working.remove(&host);
+            self.0[layer].problems.push(Problem::new(&host, SERVICES[layer], fault.clone()));
+        }
+        self
+    }
+
+    fn cuts(&mut self, layer: usize, from: &str, to: &str) -> &mut Self {
+        let (role, port) = [("member", 2380), ("member", 2379), ("backend", 6443)][layer];
+        for (from, to) in from.chars().flat_map(|from| to.chars().map(move |it| (from, it))) {
+            let peer = Peer { role, name: to.to_string(), address: SocketAddr::new(ip(to), port) };
+            let fault = Fault::Unreached { peer, detail: "timed out".to_owned() };
+            self.0[layer].problems.push(Problem::new(&from.to_string(), SERVICES[layer], fault));
+        }
+        self
+    }
+
+    fn reached_by_none(&mut self, layers: &[usize], host: char) -> &mut Self {
+        for layer in layers {
+            self.0[*layer].topology.reached.remove(&ip(host));
+        }
+        self
+    }
+
+    fn unchecked(&mut self, host: char) -> &mut Self {
+        for health in &mut self.0 {
+            health.hosts.entry(host.to_string()).and_modify(|it| *it = Err("no answer".into()));
+            health.topology.working.remove(&host.to_string());
+        }
+        self
+    }
+
+    /// Asserts the titles of the causes, and the states of a, b and c in each layer: Failed, Unknown, Affected, Lacks a peer, or `.`.
+    #[track_caller]
+    fn shows(&self, titles: &[&str], states: &str) -> Diagnosis {
+        let found = diagnose(&self.0.each_ref().map(|health| Layer { health, lacks_api: false }));
+        assert_eq!(found.causes.iter().map(|it| &it.title).collect::<Vec<_>>(), titles);
+        let letter =
+            |layer, host| ['.', 'W', 'L', 'A', 'U', 'F'][found.state(layer, host) as usize];
+        let row = |layer| ["a", "b", "c"].map(|it| letter(layer, it)).iter().collect::<String>();
+        assert_eq!([ETCD, API, BALANCER].map(row).join(" "), states);
+        found
+    }
+}
+
+fn lacks(dependency: &str) -> Fault {
+    Fault::CutOff { from: dependency.to_owned(), detail: "refused".to_owned() }
+}
+
+#[test]
+fn blames_only_the_host_that_lost_power() {
+    let mut it = Cluster::healthy();
+    it.shows(&[], "... ... ...");
+    it.unchecked('a').reached_by_none(&[ETCD, API, BALANCER], 'a');
+    it.cuts(ETCD, "bc", "a").cuts(API, "bc", "a").cuts(BALANCER, "b", "a");
+    let found = it.shows(&["a cannot be checked: the host is down or cut off"], "FLL FLL FL.");
+    assert_eq!(
+        found.causes[0].effects(),
+        [
+            "etcd on b, c cannot reach member a",
+            "kube-apiserver on b, c cannot reach member a",
+            "haproxy on b cannot reach backend a"
+        ]
+    );
+    assert!(found.causes[0].action.contains("`lost_hosts = [\"a\"]`"));
+}
+
+#[test]
+fn advises_against_replacing_host_whose_login_fails() {
+    let found = Cluster::healthy().unchecked('c').shows(&["c cannot be checked"], "..U ..U ...");
+    assert!(found.causes[0].action.contains("Other hosts still reach c"));
+}
+
+#[test]
+fn blames_member_that_is_cut_off() {
+    let mut it = Cluster::healthy();
+    it.cuts(ETCD, "c", "ab").shows(&["c is cut off from a, b"], "..F ... ...");
+    it.cuts(ETCD, "ab", "c")
+        .reached_by_none(&[ETCD], 'c')
+        .shows(&["c is cut off from a, b"], "LLF ... ...");
+    it.cuts(API, "ab", "c").fails(API, "c", &lacks("a quorum")).cuts(BALANCER, "ab", "c");
+    it.shows(&["c is cut off from a, b"], "LLF LLA LL.");
+}
+
+#[test]
+fn blames_both_ends_of_one_broken_connection() {
+    let mut it = Cluster::healthy();
+    it.cuts(ETCD, "a", "c")
+        .cuts(ETCD, "c", "a")
+        .shows(&["a and c cannot reach each other"], "F.F ... ...");
+    Cluster::healthy()
+        .cuts(API, "b", "a")
+        .shows(&["kube-apiserver on b cannot reach member a"], "... .F. ...");
+}
+
+#[test]
+fn blames_backend_instead_of_load_balancers() {
+    let mut it = Cluster::healthy();
+    it.cuts(BALANCER, "ab", "c").reached_by_none(&[BALANCER], 'c');
+    it.shows(&["haproxy on a, b cannot reach backend c"], "... ..F LL.");
+    it.fails(API, "c", &Fault::Stopped).shows(&["kube-apiserver on c does not run"], "... ..F LL.");
+}
+
+#[test]
+fn blames_stopped_members_for_outage_of_all_layers() {
+    let mut it = Cluster::healthy();
+    it.fails(ETCD, "a", &Fault::NoQuorum).fails(ETCD, "bc", &Fault::Stopped);
+    it.fails(API, "ab", &lacks("a quorum")).fails(API, "c", &Fault::RestartLoop).fails(
+        BALANCER,
+        "ab",
+        &lacks("any backend"),
+    );
+    it.shows(&["etcd on b, c does not run", "etcd on a has no quorum"], "AFF AAA AA.");
+    assert!(it.0.iter().all(Health::is_down));
+}
+
+#[test]
+fn keeps_independent_causes_apart() {
+    let mut it = Cluster::healthy();
+    it.0[ETCD].problems.push(Problem::new("a", "etcd", Fault::QuotaNearlyFull(90)));
+    it.fails(ETCD, "b", &Fault::Frozen).fails(API, "c", &Fault::RestartLoop);
+    let titles = [
+        "etcd on b is frozen",
+        "kube-apiserver on c exits at every start",
+        "etcd on a is close to its quota",
+    ];
+    it.shows(&titles, "WF. ..F ...");
+    assert!(!it.0.iter().any(Health::is_down));
+}
