@@ -73,9 +73,15 @@ pub(crate) fn report(
 
     health.hosts = unchecked.into_iter().map(|(host, reason)| (host, Err(reason))).collect();
     // The refresh of etcd reports each alarm together with its repair.
-    health.alarms.clear();
+    (health.alarms, health.exhausted) = (Vec::new(), None);
     let causes = diagnose(&[Layer { health: &health, lacks_api: false }]).causes;
     (drift, titled(object, causes.iter().map(warning).chain(warnings)))
+}
+
+/// Says when the warnings of a refresh were true. Terraform prints them at the end of an apply, which may have repaired their causes.
+pub(crate) fn dated(warnings: Diagnostics) -> Diagnostics {
+    let when = "This was found before any change of this run. After an apply, `terraform-provider-ha status` shows what remains.";
+    warnings.into_iter().map(|it| it.hint(when)).collect()
 }
 
 /// Returns the warnings for the advice of a check. Unlike those of [`report`], they never make a refresh fail.

@@ -238,7 +238,7 @@ fn restores_two_then_all_hosts(on: &Local) {
     wipe(on, "b");
     on.plan().prints("the data of a, b is missing, and too few members remain for a quorum");
     spec(on, "1", &restore(1, "from = \"survivor\""));
-    on.plan().prints("verify the data of a member that is left");
+    on.plan().prints("verify the newest data of the surviving members");
     on.apply();
     on.plan_is_empty();
     for node in ABC {

@@ -158,5 +158,5 @@ pub(crate) fn restore_from_survivor(on: &EndpointEnv, example: &mut Published<'_
     };
     let keys = json!({ "a": key(0), "b": key(1) });
     example.variables.insert("host_keys", keys.to_string());
-    example.apply_until_clean().prints("verify the data of a member that is left");
+    example.apply_until_clean().prints("verify the newest data of the surviving members");
 }

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use clients::etcd::AlarmType;
 use clients::etcd::Credentials;
 use host::messages::FactsRequest;
 use host::{Host, HostError};
 use planner::etcd::{ClusterName, quorum};
+use planner::health::Space;
 use planner::health::{Advisory, Expiring, Fault, Health, Problem};
 use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
@@ -58,6 +60,13 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
     let answers = || members.iter().filter_map(|(key, it)| Some((key, it.answer.as_ref()?)));
     let list = answers().find_map(|(_, it)| it.members.as_ref());
     health.alarms = alarms(answers());
+    let space = |member: &Member| {
+        let Answer { status, alarms, .. } = member.answer.as_ref()?;
+        let space =
+            Space { file: status.db_size, in_use: status.db_size_in_use, quota: member.quota };
+        alarms.iter().any(|it| it.alarm() == AlarmType::Nospace).then_some(space)
+    };
+    health.exhausted = members.values().filter_map(space).max_by_key(|it| it.file);
     health.expiries = expiries(Expiring::Ca, &access.ca);
 
     locate(&mut health, &access.members);

@@ -349,9 +349,7 @@ Cause: c cannot be checked
 \x20\x20
 
 Cause: etcd-prod.service on b does not run
-\x20\x20
-
-Cause: etcd-prod.service on a has no quorum
+  Effect: etcd-prod.service on a has no quorum
 \x20\x20
 
 host  address  etcd cluster prod  control plane prod  node pool web

@@ -101,7 +101,13 @@ pub(super) fn plan(client: &Client, change: &mut Planning<OnHosts<ControlPlane>>
         change.steps.extend(cas.steps());
         left = postponement::of_ca_phase(&desired, end).filter(|_| prior.is_some() && !is_lost);
     }
+    // A restore leaves etcd's CA unknown, and with it the need for restarts. The apply warns if it does postpone them.
+    let is_certain = !planned.etcd.or_default().ca_certificate.is_unknown()
+        || prior.is_none_or(|it| {
+            it.etcd.or_default().generation == planned.etcd.or_default().generation
+        });
     match left {
+        Some(left) if !is_certain && left.removals.is_empty() => {}
         Some(left) => found.push(postponement::warning(&left)),
         None => change.steps.extend(step_plan::retired_cas(prior, planned, &change.private)),
     }

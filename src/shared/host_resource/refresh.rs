@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::shared::health::dated;
 use planner::health::{Fault, Health};
 use serde_json::{Map, json};
 use tfplugin::api::{Applied, Context, Read};
@@ -26,7 +27,7 @@ pub(super) async fn refresh<R: HostResource>(
 ) -> Read<OnHosts<R>> {
     let (id, object, by) =
         (R::id(&mut state).or_default(), display_name::<R>(&state), deadline(context));
-    let (mut diags, advice) = match R::resolve(client, &state, None, &private, &id) {
+    let (diags, advice) = match R::resolve(client, &state, None, &private, &id) {
         Ok(mut inputs) => {
             let targets = std::mem::take(&mut inputs.targets);
             let fleet = fleet(client, targets, R::owner(&inputs.run_config));
@@ -58,6 +59,7 @@ pub(super) async fn refresh<R: HostResource>(
     {
         return Read::Failed(errors);
     }
+    let mut diags = dated(diags);
     diags.extend(advice);
     Read::Present(Applied { state, private, diags })
 }

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use crate::shared::health::dated;
 use planner::etcd::{HealthIssue, Obstacle, Refusal};
 use planner::health::clocks::{Offset, check_for_certificates};
 use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Peer, Problem};
@@ -101,7 +102,7 @@ fn unchecked_hosts() -> Diagnostics {
         ("c", "sudo asks for a password"),
     ];
     let unchecked = unchecked.map(|(host, cause)| (s(host), cause.into())).into();
-    report(OBJECT, Refreshed { unchecked, ..Refreshed::default() }, health).1
+    dated(report(OBJECT, Refreshed { unchecked, ..Refreshed::default() }, health).1)
 }
 
 fn sysctl(live: &str, file: Option<&str>) -> Fault {

@@ -186,7 +186,7 @@ fn follows_guide_to_disaster_recovery() {
     let key = reader.host_keys[0].split(' ').nth(3).unwrap();
     assert!(shown.contains(key.trim_end_matches('"')), "{shown}");
     let printed = reader.follow();
-    assert!(printed.contains("verify the data of a member that is left"), "{printed}");
+    assert!(printed.contains("verify the newest data of the surviving members"), "{printed}");
     reader.has("later", "pear");
 
     reader.section("All etcd members are lost");

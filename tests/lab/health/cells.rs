@@ -182,9 +182,7 @@ impl Service {
     fn cut_off(self, cluster: &Cluster<'_>, (packets, warning): (&str, &str)) {
         let (a, vip) = (cluster.address("a"), cluster.on.lab().virtual_ip());
         drop_packets(cluster, self.host, &packets.replace("$a", a).replace("$vip", &vip));
-        cluster
-            .comes_to_report(warning)
-            .prints("Check that the target is running, then check the firewalls");
+        cluster.comes_to_report(warning).prints("with `nft list ruleset` or `iptables -S`");
         cluster.ssh(self.host, UNDO);
         cluster.becomes_clean();
     }

@@ -3,10 +3,12 @@
 
 #[cfg(test)]
 mod tests;
+mod wording;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use self::wording::Machine;
 use super::{CommonCause, Fault, Health, Peer, Problem, Unusable};
 use crate::name::List;
 
@@ -58,14 +60,6 @@ pub struct Diagnosis {
     states: BTreeMap<(usize, String), HostState>,
 }
 
-/// The knowledge of other hosts about a machine that could not be checked.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Machine {
-    Down,
-    Running,
-    Unknown,
-}
-
 /// A diagnosis in progress. Causes are referred to by their position.
 struct Builder<'a> {
     layers: &'a [Layer<'a>],
@@ -74,6 +68,8 @@ struct Builder<'a> {
     machines: BTreeMap<IpAddr, usize>,
     /// The cause for each server that does not work.
     servers: BTreeMap<SocketAddr, usize>,
+    /// The causes for hosts that are cut off, each with the host and the ports of the failed connections.
+    cut_off: BTreeMap<usize, (String, BTreeSet<u16>)>,
 }
 
 /// Finds the causes. Each layer must come after those that it depends on.
@@ -83,12 +79,17 @@ pub fn diagnose(layers: &[Layer<'_>]) -> Diagnosis {
         found: Diagnosis::default(),
         machines: BTreeMap::new(),
         servers: BTreeMap::new(),
+        cut_off: BTreeMap::new(),
     };
     builder.add_unchecked_hosts();
     for layer in 0..layers.len() {
         builder.add_connections(layer);
         builder.add_services(layer);
         builder.add_alarms_and_expiries(layer);
+    }
+    for (at, (host, ports)) in builder.cut_off {
+        let cause = &mut builder.found.causes[at];
+        cause.action = wording::open_ports(&host, ports, cause);
     }
     builder.found.causes.sort_by_key(|it| !it.is_outage);
     builder.found
@@ -149,37 +150,6 @@ fn connections(health: &Health) -> impl Iterator<Item = (&Problem, &Peer)> {
         Fault::Unreached { peer, .. } => Some((it, peer)),
         _ => None,
     })
-}
-
-impl Machine {
-    fn cause(self, group: &CommonCause) -> Cause {
-        let (hosts, quoted) =
-            (group.names(), group.hosts.iter().map(|it| format!("{it:?}")).collect::<Vec<_>>());
-        let replace = format!(
-            "If a machine is gone for good, replace or remove its entry, and set `lost_hosts = [{}]` in the same edit.",
-            List(&quoted)
-        );
-        let (verdict, action) = match self {
-            Self::Down if group.hosts.len() == 1 => (
-                ": the host is down or cut off",
-                format!("Start the machine, or repair its network. {replace}"),
-            ),
-            Self::Down => (
-                ": the hosts are down or cut off",
-                format!("Start the machines, or repair their network. {replace}"),
-            ),
-            Self::Running => (
-                "",
-                format!(
-                    "Correct the problem above. Other hosts still reach {hosts}, so no machine has to be replaced."
-                ),
-            ),
-            Self::Unknown => ("", format!("Correct the problem above. {replace}")),
-        };
-        let (title, details) =
-            (format!("{hosts} cannot be checked{verdict}"), vec![group.reason.to_string()]);
-        Cause { title, details, action, is_outage: true, effects: Vec::new() }
-    }
 }
 
 impl Builder<'_> {
@@ -265,13 +235,14 @@ impl Builder<'_> {
                     hosts.push((host, reason));
                 }
             }
-            for group in CommonCause::group(hosts.iter().copied()) {
-                let cause = self.add(machine.cause(&group));
-                let members = hosts
-                    .iter()
-                    .filter(|it| machine == Machine::Down && it.1.cause == group.reason.cause);
-                self.machines
-                    .extend(members.flat_map(|it| addresses(it.0, it.1)).map(|it| (it, cause)));
+            let groups = CommonCause::group(hosts.iter().copied());
+            if machine != Machine::Down {
+                self.found.causes.extend(groups.chunks(1).map(|it| machine.cause(it)));
+            } else if !groups.is_empty() {
+                // The error of a connection to a dead machine varies, so all of them are one cause.
+                let cause = self.add(machine.cause(&groups));
+                let all = hosts.iter().flat_map(|it| addresses(it.0, it.1));
+                self.machines.extend(all.map(|it| (it, cause)));
             }
         }
     }
@@ -331,6 +302,8 @@ impl Builder<'_> {
         }
         let cause = self.add(cause);
         self.machines.extend(address.filter(|_| is_isolated).map(|it| (it, cause)));
+        let ports = outgoing.iter().chain(incoming).map(|it| it.1.address.port());
+        self.cut_off.extend(is_isolated.then(|| (cause, (name.clone(), ports.collect()))));
         // Between two machines, the fault may be on either one.
         let is_clear = 1 < others.len();
         for problem in problems {
@@ -373,13 +346,23 @@ impl Builder<'_> {
                 None => own.push(problem),
             }
         }
-        // The loss of the quorum has its own next action, but the members that remain are not its cause.
+        // The members that remain are not the cause of a lost quorum.
         own.sort_by_key(|it| it.fault == Fault::NoQuorum);
+        let mut failed_service = None;
         for problems in alike(own) {
+            if problems.iter().all(|it| it.fault == Fault::NoQuorum)
+                && let Some(cause) = failed_service.or_else(|| self.blame_dead_members(layer))
+            {
+                for problem in problems {
+                    self.add_effect(layer, problem, cause, HostState::Affected);
+                }
+                continue;
+            }
             let is_explained =
                 self.found.states.iter().any(|(at, it)| at.0 == layer && HostState::Unknown <= *it);
             let cause = self.add(Cause::of(&problems));
             for problem in problems {
+                failed_service = failed_service.or(problem.fault.is_repairable().then_some(cause));
                 let state = match &problem.fault {
                     Fault::NoQuorum if is_explained => HostState::Affected,
                     it if it.is_outage() => HostState::Failed,
@@ -390,17 +373,21 @@ impl Builder<'_> {
         }
     }
 
+    /// Returns the cause for the dead hosts of a layer, if the others have no majority, and adapts its next action to that.
+    fn blame_dead_members(&mut self, layer: usize) -> Option<usize> {
+        let hosts = &self.layers[layer].health.hosts;
+        let unchecked = hosts.iter().filter(|it| it.1.is_err()).map(|it| it.0);
+        let dead: Vec<_> = unchecked.filter(|it| self.cause_on_host(layer, it).is_some()).collect();
+        let members = self.layers[layer].health.topology.addresses.len();
+        let cause =
+            self.cause_on_host(layer, dead.first()?).filter(|_| members <= 2 * dead.len())?;
+        self.found.causes[cause].action = wording::regain_quorum(&dead);
+        Some(cause)
+    }
+
     fn add_alarms_and_expiries(&mut self, layer: usize) {
         let health = self.layers[layer].health;
-        if !health.alarms.is_empty() {
-            self.add(Cause {
-                title: "etcd refuses writes".to_owned(),
-                details: health.alarms.iter().map(|it| format!("etcd has the alarm {it}")).collect(),
-                action: "Run `terraform apply`, which repairs the members and clears the alarm. For NOSPACE, raise `quota_backend_bytes` first, unless much was deleted.".to_owned(),
-                is_outage: true,
-                effects: Vec::new(),
-            });
-        }
+        self.found.causes.extend(wording::alarms(health));
         for expiry in &health.expiries {
             self.add(Cause {
                 title: expiry.to_string(),

@@ -37,6 +37,8 @@ pub struct Health {
     pub expiries: Vec<Expiry>,
     /// Active alarms of etcd, such as "b: NOSPACE".
     pub alarms: Vec<String>,
+    /// The size of the largest database, if etcd has the alarm NOSPACE.
+    pub exhausted: Option<Space>,
     /// The number of hosts that can fail now, whichever they are, without an outage. Also 0 during an outage.
     pub tolerated_failures: usize,
     /// The facts by which a [diagnosis] tells causes from their effects.
@@ -56,6 +58,17 @@ pub struct Topology {
     pub upstream: BTreeSet<SocketAddr>,
     /// The machines that have answered a connection from one of the hosts.
     pub reached: BTreeSet<IpAddr>,
+}
+
+/// The size of a member's database and its quota, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Space {
+    /// The size of the file.
+    pub file: u64,
+    /// The part of the file that is not free pages.
+    pub in_use: u64,
+    /// The size at which etcd refuses writes.
+    pub quota: u64,
 }
 
 impl Health {

@@ -247,7 +247,7 @@ impl Fault {
     pub fn advice(&self, service: &str) -> String {
         match self {
             Self::Stopped | Self::Frozen | Self::NoAnswer | Self::NotReady(_) => {
-                format!("Run `terraform apply`, which repairs this. If Terraform cannot run, use `systemctl restart {service}` on that host.")
+                format!("Run `terraform apply`, which repairs this. If Terraform cannot run, use `systemctl restart {service}` there.")
             }
             Self::Disabled => "Run `terraform apply`, which enables the service without a restart.".to_owned(),
             Self::RestartLoop => {
@@ -258,7 +258,7 @@ impl Fault {
             }
             Self::OutOfMemory => "Free memory on that host, or add more memory.".to_owned(),
             Self::CutOff { .. } | Self::Unreached { .. } => {
-                "Check that the target is running, then check the firewalls and routes between the two hosts. The service reconnects without an apply.".to_owned()
+                "If the other service runs, check the firewall and the routes on both sides, with `nft list ruleset` or `iptables -S`. The service reconnects without an apply.".to_owned()
             }
             Self::NoQuorum => {
                 "Bring back the other members: start their hosts, and apply if their etcd is stopped. Only if their data is lost for good, set `restore` with `from = \"survivor\"`.".to_owned()

@@ -51,7 +51,7 @@ impl<'a> ConfiguredSource<'a> {
 impl fmt::Display for ConfiguredSource<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (placement, snapshot) = match self {
-            Self::Survivor(None) => return f.write_str("the data of a member that is left"),
+            Self::Survivor(None) => return f.write_str("the newest data of the surviving members"),
             Self::Survivor(Some(member)) => return write!(f, "the data of the member {member}"),
             Self::File(file) => return write!(f, "the snapshot in the file {file}"),
             Self::Store(store, snapshot) => (format!("the store {store}"), snapshot),

@@ -1,7 +1,7 @@
 //! Diagnoses of a stacked cluster on the hosts a, b and c, with load balancers on a and b.
 
 use super::*;
-use crate::health::Topology;
+use crate::health::{Space, Topology};
 
 const ETCD: usize = 0;
 const API: usize = 1;
@@ -122,7 +122,8 @@ fn blames_member_that_is_cut_off() {
         .reached_by_none(&[ETCD], 'c')
         .shows(&["c is cut off from a, b"], "LLF ... ...");
     it.cuts(API, "ab", "c").fails(API, "c", &lacks("a quorum")).cuts(BALANCER, "ab", "c");
-    it.shows(&["c is cut off from a, b"], "LLF LLA LL.");
+    let found = it.shows(&["c is cut off from a, b"], "LLF LLA LL.");
+    assert!(found.causes[0].action.contains("are blocked: 2379, 2380"));
 }
 
 #[test]
@@ -153,7 +154,7 @@ fn blames_stopped_members_for_outage_of_all_layers() {
         "ab",
         &lacks("any backend"),
     );
-    it.shows(&["etcd on b, c does not run", "etcd on a has no quorum"], "AFF AAA AA.");
+    it.shows(&["etcd on b, c does not run"], "AFF AAA AA.");
     assert!(it.0.iter().all(Health::is_down));
 }
 
@@ -169,4 +170,30 @@ fn keeps_independent_causes_apart() {
     ];
     it.shows(&titles, "WF. ..F ...");
     assert!(!it.0.iter().any(Health::is_down));
+}
+
+#[test]
+fn gives_one_edit_for_all_hosts_that_a_quorum_lacks() {
+    let mut it = Cluster::healthy();
+    for host in ['a', 'b'] {
+        it.unchecked(host).reached_by_none(&[ETCD, API, BALANCER], host);
+    }
+    it.0[ETCD].hosts.insert("b".to_owned(), Err("no route".into()));
+    it.cuts(ETCD, "c", "ab").fails(ETCD, "c", &Fault::NoQuorum);
+    let found = it.shows(&["a, b cannot be checked: the hosts are down or cut off"], "FFA FF. FF.");
+    let edit = "`lost_hosts = [\"a\", \"b\"]` and `restore = { generation = 1, from";
+    assert!(found.causes[0].action.contains(edit), "{found:?}");
+}
+
+#[test]
+fn suggests_higher_quota_unless_the_file_is_mostly_free() {
+    let mut it = Cluster::healthy();
+    it.0[ETCD].alarms.push("c: NOSPACE".to_owned());
+    for (in_use, action) in [(57, "to 134217728. Then run"), (9, "Run `terraform apply`")] {
+        it.0[ETCD].exhausted =
+            Some(Space { file: 63 << 20, in_use: in_use << 20, quota: 64 << 20 });
+        let found = it.shows(&["etcd refuses writes"], "... ... ...");
+        assert!(found.causes[0].action.contains(action), "{found:?}");
+        assert!(found.causes[0].details[1].contains("its quota of 64 MiB: its file has 63 MiB"));
+    }
 }
