@@ -28,6 +28,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use harness::binaries::binaries;
+use harness::lab::control_plane::PREVIOUS;
 use harness::local_control_plane::{ETCD, NODES, VERSION};
 
 use self::comparison::{Row, alternate, load as load_average, table, timed};
@@ -40,7 +41,7 @@ use self::stack::{Hand, control_plane, etcd, is_ready, new_environment};
 /// Number of control planes that are created.
 const PLANES: usize = 3;
 /// The version of the upgrade.
-const LATER: &str = "1.35.4";
+const LATER: &str = "1.37.3";
 
 fn main() -> ExitCode {
     outcome(compare())
@@ -115,7 +116,8 @@ fn upgrade_rows() -> Result<Vec<Row>> {
 }
 
 async fn upgrade() -> Result<(Duration, Reported)> {
-    let mut at = Local::new(&NODES).await.ok_or("there are no programs to measure with")?;
+    let at = Local::with_version(PREVIOUS, &NODES).await;
+    let mut at = at.ok_or("there are no programs to measure with")?;
     let later = binaries("kubernetes", LATER).ok_or("there is no Kubernetes to change to")?;
     // Clients verify the certificates against this address.
     at.spec.endpoint = format!("{}:6443", Local::placement("front").address).parse()?;

@@ -44,8 +44,8 @@ module "control_plane" {
   source = "../../modules/control-plane"
 
   name               = var.name
-  etcd_version       = "3.6.16"
-  kubernetes_version = "1.34.4"
+  etcd_version       = "3.7.4"
+  kubernetes_version = "1.37.3"
 
   hosts                  = { for name in local.control_plane : name => local.hosts[name] }
   nodes                  = { for name in local.workers : name => local.hosts[name] }

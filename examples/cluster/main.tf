@@ -39,8 +39,9 @@ module "control_plane" {
   source = "../../modules/control-plane"
 
   name               = "cluster"
-  etcd_version       = "3.6.16"
+  etcd_version       = "3.7.4"
   kubernetes_version = var.kubernetes_version
+  emulated_version   = var.emulated_version
   # The load balancers listen on the virtual IP and the API servers on the address of their host, so both can use port 6443.
   endpoint = "${local.is_single ? one(values(var.hosts)) : split("/", var.virtual_ip)[0]}:6443"
 

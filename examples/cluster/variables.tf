@@ -23,7 +23,13 @@ variable "router_id" {
 variable "kubernetes_version" {
   description = "Version of Kubernetes. Upgrade by one minor version at a time. The control plane is upgraded first, then the nodes."
   type        = string
-  default     = "1.34.4"
+  default     = "1.37.3"
+}
+
+variable "emulated_version" {
+  description = "Set it to the old minor version, such as `1.36`, when you raise `kubernetes_version`. Until you remove it, you can go back."
+  type        = string
+  default     = null
 }
 
 variable "node_pool" {

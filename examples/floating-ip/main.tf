@@ -47,8 +47,8 @@ module "control_plane" {
   source = "../../modules/control-plane"
 
   name               = "floating"
-  etcd_version       = "3.6.16"
-  kubernetes_version = "1.34.4"
+  etcd_version       = "3.7.4"
+  kubernetes_version = "1.37.3"
   endpoint           = "${var.floating_ip}:6443"
 
   etcd_defragmentation = { schedule = "0 3 * * 0" }

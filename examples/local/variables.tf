@@ -47,13 +47,13 @@ variable "artifacts_directory" {
 variable "etcd_version" {
   description = "Version of etcd."
   type        = string
-  default     = "3.6.16"
+  default     = "3.7.4"
 }
 
 variable "kubernetes_version" {
   description = "Version of Kubernetes."
   type        = string
-  default     = "1.34.4"
+  default     = "1.37.3"
 }
 
 variable "etcd_quota_backend_bytes" {

@@ -91,9 +91,10 @@ resource "ha_preinstall" "control_plane" {
 }
 
 resource "ha_control_plane" "this" {
-  name     = var.name
-  version  = var.kubernetes_version
-  endpoint = var.endpoint
+  name             = var.name
+  version          = var.kubernetes_version
+  emulated_version = var.emulated_version
+  endpoint         = var.endpoint
 
   etcd        = ha_etcd_cluster.this.access
   etcd_prefix = var.etcd_prefix
@@ -348,7 +349,7 @@ resource "ha_node_pool" "this" {
 
   name          = each.key
   control_plane = ha_control_plane.this.access
-  version       = coalesce(local.pool_settings[each.key].version, var.kubernetes_version)
+  version       = coalesce(local.pool_settings[each.key].version, local.node_version)
 
   nodes = {
     for name, node in local.pool_nodes[each.key] : name => {
@@ -394,9 +395,10 @@ resource "ha_node_pool" "this" {
   }
 
   # All pools describe the same add-ons, so it does not matter which pool installs them.
-  registry       = var.node_pool.registry
-  network_addons = var.node_pool.network_addons
-  kube_proxy     = var.node_pool.kube_proxy
+  registry        = var.node_pool.registry
+  network_addons  = var.node_pool.network_addons
+  kube_proxy      = var.node_pool.kube_proxy
+  coredns_version = var.node_pool.coredns_version
 
   # Terraform destroys a pool when its entry or its last worker is removed, so a pool cannot be protected. etcd and the control plane
   # refuse the plan of a destroy of the module, before any pool is touched. While they do, a destroyed pool leaves a running cluster

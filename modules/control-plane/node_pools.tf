@@ -31,6 +31,9 @@ locals {
 # The settings of each pool.
 
 locals {
+  # Kubelets must not be newer than the version that the control plane emulates.
+  node_version = coalesce(var.emulated_version == null ? null : ha_control_plane.this.previous_version, var.kubernetes_version)
+
   inherited_settings = [
     "version", "cloud_provider", "startup_taints", "max_unavailable", "drain", "drain_on_destroy", "kubelet", "container_runtime",
     "packages", "image_archives", "api_proxy", "timeouts",

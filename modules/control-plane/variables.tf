@@ -48,12 +48,12 @@ variable "addresses" {
 ## etcd
 
 variable "etcd_version" {
-  description = "Version of etcd, such as `3.6.16`. Upgrade by one minor version at a time."
+  description = "Version of etcd, such as `3.7.4`. Upgrade or downgrade by one minor version at a time."
   type        = string
 
   validation {
     condition     = can(regex("^[0-9]+\\.[0-9]+\\.[0-9]+$", var.etcd_version))
-    error_message = "`etcd_version` must be three numbers without a leading `v`, such as `3.6.16`."
+    error_message = "`etcd_version` must be three numbers without a leading `v`, such as `3.7.4`."
   }
 }
 
@@ -190,13 +190,19 @@ variable "etcd_timeouts" {
 ## Control plane
 
 variable "kubernetes_version" {
-  description = "Version of Kubernetes, such as `1.34.4`. Upgrade by one minor version at a time."
+  description = "Version of Kubernetes, such as `1.37.3`. Upgrade by one minor version at a time."
   type        = string
 
   validation {
     condition     = can(regex("^[0-9]+\\.[0-9]+\\.[0-9]+$", var.kubernetes_version))
-    error_message = "`kubernetes_version` must be three numbers without a leading `v`, such as `1.34.4`."
+    error_message = "`kubernetes_version` must be three numbers without a leading `v`, such as `1.37.3`."
   }
+}
+
+variable "emulated_version" {
+  description = "Minor version of Kubernetes whose APIs and stored formats the control plane keeps, such as `1.36`. Set it to the old version when you raise `kubernetes_version`, and you can go back without losing data. Removing it completes the upgrade, and upgrades the nodes."
+  type        = string
+  default     = null
 }
 
 variable "endpoint" {
@@ -879,6 +885,7 @@ variable "node_pool" {
     image_archives   = optional(map(string))
     network_addons   = optional(bool)
     kube_proxy       = optional(bool)
+    coredns_version  = optional(string)
     api_proxy        = optional(object({ port = optional(number) }))
     timeouts         = optional(object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) }))
 
@@ -913,7 +920,7 @@ variable "node_pool" {
 # The type is not `map(object(…))`, because Terraform would convert `kubelet.config` of all pools to one type, and so turn numbers and
 # booleans into strings.
 variable "node_pools" {
-  description = "More pools of workers, keyed by pool name, such as `{ gpu = { nodes = { g1 = { address = \"10.0.0.41\" } } } }`. Each has `nodes` like the variable `nodes`, and may have `labels` and `taints`. Any other attribute of `node_pool` replaces that value as a whole for this pool, except `registry`, `network_addons` and `kube_proxy`, which apply to all pools."
+  description = "More pools of workers, keyed by pool name, such as `{ gpu = { nodes = { g1 = { address = \"10.0.0.41\" } } } }`. Each has `nodes` like the variable `nodes`, and may have `labels` and `taints`. Any other attribute of `node_pool` replaces that value as a whole for this pool, except `registry`, `network_addons`, `kube_proxy` and `coredns_version`, which apply to all pools."
   type        = any
   default     = {}
   nullable    = false
@@ -928,7 +935,7 @@ variable "node_pools" {
       "nodes", "labels", "taints", "version", "cloud_provider", "startup_taints", "max_unavailable", "drain", "drain_on_destroy",
       "kubelet", "container_runtime", "packages", "image_archives", "api_proxy", "timeouts",
     ])) == 0, true)
-    error_message = "A pool in `node_pools` has an unknown attribute. Use `nodes` and the attributes of `node_pool`, except `registry`, `network_addons` and `kube_proxy`, which can only be set there."
+    error_message = "A pool in `node_pools` has an unknown attribute. Use `nodes` and the attributes of `node_pool`, except `registry`, `network_addons`, `kube_proxy` and `coredns_version`, which can only be set there."
   }
 
   validation {

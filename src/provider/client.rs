@@ -18,6 +18,7 @@ use super::settings::Settings;
 use super::unresolved::{Named, Unknown, Unresolved};
 use crate::shared::health::REQUIRE_HEALTHY;
 use crate::shared::inventory::Inventory;
+use crate::shared::planned_restores::PlannedRestores;
 use crate::shared::recent_checks::RecentChecks;
 
 /// The resolved provider configuration. Each part can be unknown until apply, independently of the others.
@@ -33,6 +34,8 @@ pub struct Client {
     pub(crate) inventory: Option<Inventory>,
     /// The health checks of the refreshes so far.
     pub(crate) checks: RecentChecks,
+    /// The restores that were planned so far.
+    pub(crate) restores: PlannedRestores,
     dns: Result<Option<Rfc2136>, Unresolved>,
     recovery_identity: Result<Option<Secret<String>>, Unresolved>,
     connections: Connections,
@@ -61,6 +64,7 @@ impl Client {
             }),
             inventory: None,
             checks: RecentChecks::default(),
+            restores: PlannedRestores::default(),
             artifacts: Artifacts::read(&settings.artifacts, environment, &mut reported),
             dns: Rfc2136::read(&settings.dns, environment, &mut reported),
             recovery_identity: reader.finish(&mut reported).map(|()| identity),

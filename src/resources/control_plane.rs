@@ -30,12 +30,13 @@ mod spec;
 mod step_plan;
 #[cfg(test)]
 pub(crate) mod tests;
+mod upgrade;
 mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use planner::control_plane::{Rotation, Settings, UnmanagedEncryption};
+use planner::control_plane::{Minors, Rotation, Settings, UnmanagedEncryption};
 use planner::pki::rotation::issuers;
 use planner::pki::transition::CaStatuses;
 use serde::{Deserialize, Serialize};
@@ -102,6 +103,9 @@ struct Last {
     /// True if the process reached etcd through the proxy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     uses_proxy: bool,
+    /// The minor versions as which it acted and had acted. A state of an earlier provider version has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    minors: Option<Minors>,
 }
 
 /// Returns errors for the changes that are refused regardless of the state of the hosts.
@@ -154,7 +158,8 @@ fn remember(
             let etcd_servers =
                 members.map(|all| all.iter().map(|it| it.as_str().to_owned()).collect());
             let (version, uses_proxy) = (version.to_string(), observation.uses_proxy());
-            let last = Last { version, is_current, etcd_servers, uses_proxy };
+            let minors = Some(observation.minors());
+            let last = Last { version, is_current, etcd_servers, uses_proxy, minors };
             private.last.insert(key.clone(), last);
         }
         match observation.unmanaged() {

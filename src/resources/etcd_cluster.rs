@@ -88,6 +88,9 @@ pub(crate) struct PrivateState {
     /// True if a control plane used the cluster when its hosts were last observed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_consumers: bool,
+    /// The minor version to which a downgrade was in progress when the cluster last answered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    downgrade: Option<u16>,
 }
 
 /// The settings that a member was running when it was last observed.
@@ -131,6 +134,7 @@ pub(crate) fn remember(
     if let Some(cluster) = cluster {
         private.listed = Listed::found(cluster, observations, &keys(state));
         private.consistency.update(cluster);
+        private.downgrade = cluster.downgrade();
     }
     // What never was a member has lost no data.
     let listed = &private.listed;

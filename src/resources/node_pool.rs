@@ -235,7 +235,7 @@ impl HostResource for NodePool {
         former_names.extend(prior.map(|it| it.name.or_default()));
         former_names.remove(&own.claim.name);
         Ok(RunInputs {
-            run_config: spec::run_config(client, wanted, own, former_names)?,
+            run_config: spec::run_config(client, wanted, prior, own, former_names)?,
             layouts,
             targets,
             locations,

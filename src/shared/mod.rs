@@ -21,6 +21,7 @@ pub(crate) mod network;
 pub(crate) mod node_hosts;
 pub(crate) mod pem;
 pub(crate) mod placeholders;
+pub(crate) mod planned_restores;
 pub(crate) mod programs;
 pub(crate) mod recent_checks;
 pub(crate) mod recipient;

@@ -79,7 +79,7 @@ pub(crate) fn unsupported_runtime<'a>(
     );
     let summary = "The containerd version is not supported with this Kubernetes version";
     let hint =
-        "Set `container_runtime.version` of the node pool to a current release, such as \"2.3.4\".";
+        "Set `container_runtime.version` of the node pool to a current release, such as \"2.3.7\".";
     Some(Diagnostic::warning(summary, detail).at(Path::root("container_runtime")).hint(hint))
 }
 

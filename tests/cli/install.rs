@@ -45,8 +45,8 @@ fn installs_for_both_engines() {
 /// The module's required arguments. Some engine versions check them before they install providers.
 const ARGUMENTS: &str = r#"
   name               = "prod"
-  etcd_version       = "3.6.16"
-  kubernetes_version = "1.34.4"
+  etcd_version       = "3.7.4"
+  kubernetes_version = "1.37.3"
   endpoint           = "api.example.test:6443"
   hosts              = { a = { address = "192.0.2.1" } }
 "#;

@@ -40,7 +40,7 @@ pub(super) fn issues_credentials_outside_state(on: &ControlPlaneEnv) {
     on.apply();
     let status = on.state()["outputs"]["status"]["value"].clone();
     assert_eq!(status["ready"], true, "{status}");
-    assert_eq!(status["nodes"]["a"]["version"], "1.34.4", "{status}");
+    assert_eq!(status["nodes"]["a"]["version"], "1.37.3", "{status}");
     assert!(status["scheduler_leader"].as_str().is_some_and(|it| it.contains('_')), "{status}");
 
     // Without `groups`, the ephemeral resource reports the default group.

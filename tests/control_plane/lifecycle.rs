@@ -125,7 +125,7 @@ fn a_version_without_programs_restarts_nothing(on: &ControlPlaneEnv) {
     let before = NODES.map(|it| on.components(it));
     fs::rename(on.path("programs/kube-apiserver"), on.path("server")).unwrap();
     let text = fs::read_to_string(on.path("main.tf")).unwrap();
-    on.config(&text.replace("1.34.4", "1.34.5"));
+    on.config(&text.replace("1.37.3", "1.37.4"));
     on.apply_fails().prints("kube-apiserver").prints("No such file or directory");
     assert_eq!(NODES.map(|it| on.components(it)), before);
     fs::rename(on.path("server"), on.path("programs/kube-apiserver")).unwrap();

@@ -1,6 +1,6 @@
 //! End-to-end tests of control planes with Terraform or OpenTofu, local hosts, real etcd and real Kubernetes.
 //!
-//! Without the binaries (`scripts/lab-binaries kubernetes 1.34.4`, and etcd 3.6.16) the tests print a notice and are skipped, or fail if
+//! Without the binaries (`scripts/lab-binaries kubernetes 1.37.3`, and etcd 3.7.4) the tests print a notice and are skipped, or fail if
 //! the environment variable CI is set. Each scenario runs with one engine: faster tests cover the differences between engines.
 
 mod account_issuers;
@@ -21,4 +21,5 @@ mod recovery;
 mod restores;
 mod rotations;
 mod sequences;
+mod upgrades;
 mod versions;

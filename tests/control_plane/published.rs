@@ -30,8 +30,8 @@ module "control_plane" {
   source = "./modules/control-plane"
 
   name               = "prod"
-  etcd_version       = "3.6.16"
-  kubernetes_version = "1.34.4"
+  etcd_version       = "3.7.4"
+  kubernetes_version = "1.37.3"
   endpoint           = "api.example.test:6443"
   hosts = {
     for at, name in ["a", "b", "c"] :
@@ -47,7 +47,7 @@ module "control_plane" {
 const MAX_LINES: usize = 570;
 
 /// Returns true if HAProxy is installed. Otherwise prints a notice, or fails in CI.
-fn has_haproxy() -> bool {
+pub(super) fn has_haproxy() -> bool {
     let has = Path::new("/usr/sbin/haproxy").exists();
     if !has {
         harness::skipped::record_or_fail_in_ci(

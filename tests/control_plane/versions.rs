@@ -10,7 +10,7 @@ use rustix::process::{Signal, kill_process};
 
 use crate::support::relabeled::{digest, mislabel, relabel};
 
-const LATER: &str = "1.34.9";
+const LATER: &str = "1.37.9";
 
 /// Expects `on` to have one node, `a`, that runs [`VERSION`].
 pub(super) fn refuses_and_repairs_mislabeled_kubernetes(on: &ControlPlaneEnv) {

@@ -61,11 +61,11 @@ fn pairs_types_with_examples() {
 
 #[test]
 fn lists_supported_minors() {
-    let page = fs::read_to_string(repository().join("docs/guides/day-2.md")).unwrap();
-    let row = |it: &Minor| format!("| 1.{} | {} |\n", it.number, it.etcd);
+    let page = fs::read_to_string(repository().join("docs/guides/upgrade-cluster.md")).unwrap();
+    let row = |it: &Minor| format!("| 1.{} | {} | {} |\n", it.number, it.etcd, it.coredns);
     let table: String = MINORS.iter().map(row).collect();
-    let table = format!("| Kubernetes | etcd |\n|---|---|\n{table}\n");
-    assert!(page.contains(&table), "docs/guides/day-2.md needs this table:\n{table}");
+    let table = format!("| Kubernetes | etcd | CoreDNS |\n|---|---|---|\n{table}\n");
+    assert!(page.contains(&table), "docs/guides/upgrade-cluster.md needs this table:\n{table}");
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn lists_every_field_of_pools_and_nodes() {
             .map(str::to_owned)
             .collect()
     };
-    let shared = ["registry", "network_addons", "kube_proxy"];
+    let shared = ["registry", "network_addons", "kube_proxy", "coredns_version"];
     let not_inherited = [&shared[..], &["labels", "taints"]].concat();
     assert_eq!(listed("inherited_settings = [", &not_inherited), fields("node_pool"));
     assert_eq!(listed("host_fields = [", &[]), fields("hosts"));

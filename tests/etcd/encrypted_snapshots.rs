@@ -126,7 +126,7 @@ fn keeps_two_snapshots_of_one_second() {
         let request = BackUpRequest {
             claim: Some(agent.lock("snapshots").await),
             settings: b"/etc/etcd-backup/prod_x.json".to_vec().into(),
-            drill: false,
+            ..BackUpRequest::default()
         };
         let mut is_same_second = false;
         while !is_same_second {

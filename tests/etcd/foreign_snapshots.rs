@@ -152,13 +152,13 @@ fn restores_compressed_uploaded_and_copied_databases() {
 #[test]
 #[ignore = "several applies take half a minute; `make soak` runs it"]
 fn refuses_unusable_snapshots_while_etcd_runs() {
-    let (Some(cluster), Some(newer)) = (OneMember::new(VERSION), binaries("etcd", VERSIONS[2]))
+    let (Some(cluster), Some(newer)) = (OneMember::new(VERSIONS[1]), binaries("etcd", VERSION))
     else {
         return;
     };
     let on = &cluster.on;
     save(on, &hand_made(on, &newer, "newer"), "apple", "newer.db");
-    let source = hand_made(on, &on.programs, "source");
+    let source = hand_made(on, &cluster.programs, "source");
     for file in ["flipped.db", "first.db", "second.db"] {
         save(on, &source, file, file);
     }

@@ -1,6 +1,6 @@
 //! End-to-end tests of etcd clusters with Terraform and OpenTofu, local hosts and real etcd.
 //!
-//! Without the binaries (`scripts/lab-binaries etcd 3.6.16`) the tests print a notice and are skipped, or fail if the environment
+//! Without the binaries (`scripts/lab-binaries etcd 3.7.4`) the tests print a notice and are skipped, or fail if the environment
 //! variable CI is set.
 
 mod backups;

@@ -18,7 +18,7 @@ fn configured(control_plane: &str, rest: &str) -> Option<Local> {
         }}
         resource "ha_control_plane" "this" {{
           name     = "prod"
-          version  = "1.34.4"
+          version  = "1.37.3"
           endpoint = "api.example.test:6443"
           etcd     = ha_etcd_cluster.this.access
           nodes    = local.nodes

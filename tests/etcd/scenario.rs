@@ -15,7 +15,7 @@ fn logs_each_step_with_hosts_and_time(on: &Local) {
     let own = on.path("own-logs");
     command.env("TF_LOG", "INFO").env("TF_LOG_PATH", &log).env("HA_LOG_DIRECTORY", &own);
     let run = on.output("apply", command).succeeds();
-    // The plan lists steps such as `2. install etcd 3.6.16 on a`.
+    // The plan lists steps such as `2. install etcd 3.7.4 on a`.
     let steps = run.text.lines().filter_map(|it| {
         let (number, step) = it.trim_start_matches(['│', ' ']).split_once(". ")?;
         number.parse::<u32>().is_ok().then_some(step)

@@ -51,7 +51,7 @@ pub(crate) fn holds_one(on: &Local, node: &str) {
     let files: Vec<_> = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path()).collect();
     let [file] = files.as_slice() else { panic!("{files:?}") };
     let name = file.file_name().unwrap().to_str().unwrap();
-    assert!(name.starts_with("prod-3.6.16-revision-"), "{name}");
+    assert!(name.starts_with("prod-3.7.4-revision-"), "{name}");
     assert_eq!(file.extension().unwrap(), "db");
     let found = fs::metadata(file).unwrap();
     assert_eq!((found.permissions().mode() & 0o7777, found.len() % 512), (0o600, 32));
@@ -60,7 +60,7 @@ pub(crate) fn holds_one(on: &Local, node: &str) {
     let facts = read(&whole[..whole.len() - DIGEST]).unwrap();
     let reported = status(on, file);
     assert_eq!(facts.revision, reported["revision"].as_u64().unwrap());
-    assert_eq!(facts.version, Some((3, 6)));
+    assert_eq!(facts.version, Some((3, 7)));
     assert_eq!(facts.size, reported["totalSize"].as_u64().unwrap());
     assert!(129 <= facts.changes, "{facts:?}");
     each_error_is_found(&whole, &facts);

@@ -21,7 +21,7 @@ resource "terraform_data" "vm" {
 
 resource "ha_etcd_cluster" "this" {
   name    = "u"
-  version = "3.6.16"
+  version = "3.7.4"
   members = { for key, vm in terraform_data.vm : key => { host = { address = vm.output } } }
 }
 

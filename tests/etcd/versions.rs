@@ -14,7 +14,7 @@ use crate::support::relabeled::{mislabel, relabel};
 
 for_each_engine_with_etcd![refuses_and_repairs_mislabeled_etcd];
 
-const LATER: &str = "3.6.17";
+const LATER: &str = "3.7.9";
 const BINARIES: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 
 /// Puts an archive of this version into a directory, with binaries that report `printed`.

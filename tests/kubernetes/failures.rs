@@ -37,7 +37,7 @@ exec {server} "$@"
     )
 }
 
-/// Writes the binaries as version 1.34.5 to `release`, with an API server that fails on b. Returns the path of a working API server.
+/// Writes the binaries as version 1.37.4 to `release`, with an API server that fails on b. Returns the path of a working API server.
 fn release(at: &Local) -> PathBuf {
     let to = at.root("release");
     let good = at.root("good");
@@ -48,7 +48,7 @@ fn release(at: &Local) -> PathBuf {
     let top = good.parent().and_then(Path::parent).unwrap();
     fs::set_permissions(top, fs::Permissions::from_mode(0o755)).unwrap();
     let relabel = |binary: &str, to: &Path| {
-        relabel(&at.programs.join(binary), to, "v1.34.4", "v1.34.5");
+        relabel(&at.programs.join(binary), to, "v1.37.3", "v1.37.4");
     };
     let server = good.join("kube-apiserver");
     relabel("kube-apiserver", &server);
@@ -92,7 +92,7 @@ async fn rolls_back_upgrade_that_does_not_serve() {
     Local::steps(&done);
     let good = release(&at);
     at.programs = at.root("release");
-    at.spec.version = "1.34.5".parse().unwrap();
+    at.spec.version = "1.37.4".parse().unwrap();
     let (end, worst, watching) = watch(&["a", "b", "c"]);
     let done = at.converge(false).await;
     end.store(true, Ordering::Relaxed);
@@ -103,24 +103,24 @@ async fn rolls_back_upgrade_that_does_not_serve() {
     let (_, quoted) = stopped.split_once("kube-apiserver on b logged").expect(&stopped);
     assert!(quoted.contains("failed to create listener"), "{stopped}");
     let steps: Vec<_> = done.steps.iter().map(|it| it.step.to_string()).collect();
-    let is_put_back = |it: &String| it.starts_with("roll back b to Kubernetes 1.34.4");
+    let is_put_back = |it: &String| it.starts_with("roll back b to Kubernetes 1.37.3");
     assert!(steps.iter().any(is_put_back), "{steps:?}");
     at.is_ready().await;
     let releases = |at: &Local| {
         ["a", "b", "c"].map(|host| {
             let unit = at.root(host).join("etc/systemd/system/kube-apiserver-prod.service");
             let text = fs::read_to_string(unit).unwrap();
-            if text.contains("/1.34.5/") { "1.34.5" } else { "1.34.4" }
+            if text.contains("/1.37.4/") { "1.37.4" } else { "1.37.3" }
         })
     };
-    assert_eq!(releases(&at), ["1.34.5", "1.34.4", "1.34.4"]);
+    assert_eq!(releases(&at), ["1.37.4", "1.37.3", "1.37.3"]);
 
     // The source is corrected, and the next apply replaces the installed binary.
     fs::copy(&good, at.programs.join("kube-apiserver")).unwrap();
     fs::write(at.programs.join("kube-apiserver.sha256"), digest(&good)).unwrap();
     let done = at.converge(false).await;
     Local::steps(&done);
-    assert_eq!(releases(&at), ["1.34.5"; 3]);
+    assert_eq!(releases(&at), ["1.37.4"; 3]);
     at.is_ready().await;
     assert_eq!(at.drift().await, Vec::<String>::new());
     assert!(!at.root("b").join("etc/kubernetes-prod/previous").exists());

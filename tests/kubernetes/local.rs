@@ -37,8 +37,8 @@ use terraform_provider_ha::engine::{
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) const VERSION: &str = "1.34.4";
-const ETCD: &str = "3.6.16";
+pub(crate) const VERSION: &str = "1.37.3";
+const ETCD: &str = "3.7.4";
 const NAMES: [&str; 6] = ["etcd", "a", "b", "c", "d", "front"];
 const ID: &str = "6f1d2a34-0000-4000-8000-000000000001";
 
@@ -429,6 +429,7 @@ fn spec() -> Spec {
     let extras =
         Extras { environment: Environment::new(environment).unwrap(), ..Extras::default() };
     Spec {
+        emulated: None,
         name: "prod".parse().unwrap(),
         version: VERSION.parse().unwrap(),
         endpoint: "api.example.test:6443".parse().unwrap(),

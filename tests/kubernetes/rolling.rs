@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use clients::kubernetes::Api;
 use harness::binaries::binaries;
+use harness::lab::control_plane::PREVIOUS;
 use planner::control_plane::{Arguments, Component};
 use rcgen::{CertificateParams, Issuer, KeyPair};
 use time::OffsetDateTime;
@@ -13,14 +14,15 @@ use tokio::time::{Instant, sleep};
 
 use crate::kubernetes::load::Load;
 use crate::kubernetes::local::Local;
+use crate::kubernetes::local::VERSION;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 /// An address that no node has.
 const OTHER: &str = "203.0.113.9";
 
 /// Creates a control plane of three nodes whose endpoint is the load balancer.
-async fn served() -> Option<Local> {
-    let mut at = Local::new(&NODES).await?;
+async fn served(version: &str) -> Option<Local> {
+    let mut at = Local::with_version(version, &NODES).await?;
     at.spec.endpoint = format!("{}:6443", Local::placement("front").address).parse().unwrap();
     // More than twice the time that the load balancer needs to notice a shutdown.
     at.spec.shutdown_delay = Duration::from_secs(3);
@@ -32,7 +34,7 @@ async fn served() -> Option<Local> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn serves_during_change_of_arguments_and_certificates() {
-    let Some(mut at) = Box::pin(served()).await else { return };
+    let Some(mut at) = Box::pin(served(VERSION)).await else { return };
     let load = Load::begin(&at).await;
     at.spec.api_server.arguments =
         Arguments::new(Component::ApiServer, vec!["--v=1".to_owned()]).unwrap();
@@ -81,17 +83,17 @@ fn expire(at: &Local, node: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "another Kubernetes is built for it, which takes minutes; `make soak` runs it"]
 async fn serves_during_minor_upgrade() {
-    let Some(later) = binaries("kubernetes", "1.35.4") else { return };
-    let Some(mut at) = Box::pin(served()).await else { return };
+    let Some(later) = binaries("kubernetes", VERSION) else { return };
+    let Some(mut at) = Box::pin(served(PREVIOUS)).await else { return };
     let load = Load::begin(&at).await;
-    (at.programs, at.spec.version) = (later, "1.35.4".parse().unwrap());
+    (at.programs, at.spec.version) = (later, VERSION.parse().unwrap());
     let done = at.converge(false).await;
     load.end().await.is_flawless(500);
     // Each node has one restart step for its API server, and one for its controller manager and scheduler.
     assert_eq!(restarts(&Local::steps(&done)), 6);
     let report = at.is_ready().await;
     let versions: Vec<_> = report.nodes.values().map(|it| it.version.clone()).collect();
-    assert_eq!(versions, vec![Some("1.35.4".to_owned()); 3]);
+    assert_eq!(versions, vec![Some(VERSION.to_owned()); 3]);
     assert_eq!(at.drift().await, Vec::<String>::new());
     assert_eq!(at.converge(false).await.steps.len(), 0, "a second run performs steps");
 }
@@ -99,7 +101,7 @@ async fn serves_during_minor_upgrade() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "each API server restarts three times; `make soak` runs it"]
 async fn serves_during_rotation_of_keys() {
-    let Some(mut at) = Box::pin(served()).await else { return };
+    let Some(mut at) = Box::pin(served(VERSION)).await else { return };
     let load = Load::begin(&at).await;
     (at.spec.rotations.encryption_key, at.spec.rotations.service_account_key) = (2, 2);
     let done = at.converge(false).await;

@@ -7,6 +7,7 @@ use std::time::Instant;
 use harness::bind::Bind;
 use harness::engine::Engine;
 use harness::lab::Lab;
+use harness::lab::control_plane::{PREVIOUS, VERSION};
 use harness::lab::endpoint::EndpointEnv;
 use harness::load::Load;
 use harness::processes::until_within;
@@ -20,9 +21,6 @@ use crate::running_apply::{LIMIT, during_command, kill_engine};
 
 /// The hosts of the example that initially run only a load balancer.
 const BALANCERS: [usize; 2] = [3, 4];
-
-/// A release of the minor version after the example's.
-const NEXT: &str = "1.35.4";
 
 /// The effects of each event on clients, as rows of a table.
 struct Timeline<'a> {
@@ -54,6 +52,8 @@ fn keeps_every_acknowledged_write() {
     let (Some(lab), Some(bind)) = (Lab::with_hosts(5), Bind::start()) else { return };
     let on = EndpointEnv::on(lab, Engine::Terraform);
     let mut example = ssh(&on, &bind);
+    on.control_plane.offer(PREVIOUS);
+    example.variables.insert("kubernetes_version", PREVIOUS.to_owned());
     let before = ALL.map(|it| on.lab().hosts[it].own_files());
     let began = Instant::now();
     example.apply_until_clean();
@@ -110,14 +110,14 @@ fn keeps_every_acknowledged_write() {
         example.plan_is_empty();
     });
 
-    on.control_plane.offer(NEXT);
-    example.variables.insert("kubernetes_version", NEXT.to_owned());
+    on.control_plane.offer(VERSION);
+    example.variables.insert("kubernetes_version", VERSION.to_owned());
     timeline.during("Kubernetes goes to the next minor", || {
         example.apply_until_clean().prints("restart kube-apiserver on");
     });
     for host in [0, 1, 2] {
         let started = on.control_plane.shown(host, "kube-apiserver", "ExecStart");
-        assert!(started.contains(&format!("/{NEXT}/")), "{started}");
+        assert!(started.contains(&format!("/{VERSION}/")), "{started}");
         assert_eq!(on.control_plane.status(host, "/readyz"), "200");
     }
 

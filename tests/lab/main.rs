@@ -21,6 +21,7 @@ mod concurrent_applies;
 mod control_plane;
 mod control_plane_faults;
 mod control_plane_restores;
+mod control_plane_upgrades;
 mod demo;
 mod dns_failover;
 mod end_to_end;

@@ -81,8 +81,20 @@ impl Locked {
     /// Fails if the member returns no snapshot, the snapshot is damaged, or the disk is full. In those cases no file is kept. Also
     /// fails if the drill fails.
     pub async fn back_up(&self, settings: &str, drill: bool) -> Result<Vec<u8>, HostError> {
+        self.back_up_with(settings, BackUpRequest { drill, ..BackUpRequest::default() }).await
+    }
+
+    /// Like [`Self::back_up`], with the other fields of `request`.
+    ///
+    /// # Errors
+    /// Fails if the snapshot cannot be taken, verified or stored.
+    pub async fn back_up_with(
+        &self,
+        settings: &str,
+        request: BackUpRequest,
+    ) -> Result<Vec<u8>, HostError> {
         let request =
-            BackUpRequest { claim: self.claim(), settings: settings.to_owned().into(), drill };
+            BackUpRequest { claim: self.claim(), settings: settings.to_owned().into(), ..request };
         let call = format!("take a snapshot with {settings}");
         let reply = self.call(call, async |mut it| it.back_up(request).await).await?;
         Ok(reply.manifest.to_vec())

@@ -5,7 +5,7 @@ locals {
 
 resource "ha_control_plane" "this" {
   name     = "prod"
-  version  = "1.34.4"
+  version  = "1.37.3"
   endpoint = local.endpoint
   etcd     = ha_etcd_cluster.this.access
 

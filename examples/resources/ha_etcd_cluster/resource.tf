@@ -1,6 +1,6 @@
 resource "ha_etcd_cluster" "this" {
   name    = "prod"
-  version = "3.6.16"
+  version = "3.7.4"
 
   members = {
     a = { host = { address = "10.0.0.11" } }

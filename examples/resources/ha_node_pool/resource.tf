@@ -12,7 +12,7 @@ resource "ha_node_pool" "workers" {
   kubelet = { max_pods = 200, config = { serializeImagePulls = false } }
 
   container_runtime = {
-    version = "2.3.4"
+    version = "2.3.7"
 
     registries = {
       "docker.io" = {

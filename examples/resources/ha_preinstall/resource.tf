@@ -10,7 +10,7 @@ locals {
 resource "ha_preinstall" "control_plane" {
   name               = "prod"
   hosts              = local.hosts
-  kubernetes_version = "1.34.4"
+  kubernetes_version = "1.37.3"
 }
 
 # Runs at the same time as ha_control_plane. Give ha_load_balancer `depends_on = [ha_preinstall.load_balancer]`.

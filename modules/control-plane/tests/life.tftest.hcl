@@ -12,8 +12,8 @@ provider "ha" {
 
 variables {
   name                = "test"
-  etcd_version        = "3.6.16"
-  kubernetes_version  = "1.34.4"
+  etcd_version        = "3.7.4"
+  kubernetes_version  = "1.37.3"
   endpoint            = "api.example.test:6443"
   deletion_protection = false
   on_destroy          = "purge"

@@ -4,8 +4,8 @@ mock_provider "ha" {}
 
 variables {
   name                = "test"
-  etcd_version        = "3.6.16"
-  kubernetes_version  = "1.34.4"
+  etcd_version        = "3.7.4"
+  kubernetes_version  = "1.37.3"
   endpoint            = "api.example.test:6443"
   hosts               = { a = { address = "10.0.0.11" }, b = { address = "10.0.0.12" }, c = { address = "10.0.0.13" } }
   load_balancer_nodes = ["a", "b"]
@@ -40,7 +40,7 @@ run "preinstalls_software_of_each_role" {
   }
 
   assert {
-    condition     = join(" ", keys(ha_preinstall.control_plane.hosts)) == "b c" && ha_preinstall.control_plane.kubernetes_version == "1.34.4"
+    condition     = join(" ", keys(ha_preinstall.control_plane.hosts)) == "b c" && ha_preinstall.control_plane.kubernetes_version == "1.37.3"
     error_message = "Kubernetes is not installed early on exactly the control plane nodes."
   }
 

@@ -7,8 +7,8 @@ provider "ha" {
 
 variables {
   name               = "test"
-  etcd_version       = "3.6.16"
-  kubernetes_version = "1.34.4"
+  etcd_version       = "3.7.4"
+  kubernetes_version = "1.37.3"
   endpoint           = "api.example.test:6443"
   hosts              = { a = { address = "127.20.0.21" } }
   addresses          = { a = "192.0.2.21" }
@@ -108,7 +108,7 @@ run "passes_settings_to_each_pool" {
         kubelet         = { config = { containerLogMaxSize = "50Mi" } }
 
         container_runtime = {
-          version    = "2.3.4"
+          version    = "2.3.7"
           registries = { "docker.io" = { mirrors = ["https://open.example.test"] }, "nvcr.io" = { username = "gpu", password_wo_version = 3 } }
         }
       }

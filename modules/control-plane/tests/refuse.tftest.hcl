@@ -4,8 +4,8 @@ provider "ha" {}
 
 variables {
   name               = "test"
-  etcd_version       = "3.6.16"
-  kubernetes_version = "1.34.4"
+  etcd_version       = "3.7.4"
+  kubernetes_version = "1.37.3"
   endpoint           = "api.example.test:6443"
   hosts = {
     a = { address = "127.20.0.21", transport = "local", root = "/nonexistent/a" }

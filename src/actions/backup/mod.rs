@@ -8,6 +8,7 @@ mod listing;
 mod metrics;
 mod observation;
 mod perform;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +24,8 @@ pub(super) use self::layout::{SETTINGS, unit};
 pub(in crate::actions) use self::listing::message;
 pub use self::listing::{Stored, stored, stored_in};
 pub use self::observation::HostObservation;
+pub use self::upgrade::backups_of;
+pub(super) use self::upgrade::take_before_upgrade;
 use crate::actions::{former_key, is_former, seen, split_answers};
 use crate::engine::{Fleet, World};
 

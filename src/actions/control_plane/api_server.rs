@@ -19,6 +19,7 @@ use super::health::{Server, becomes_ready, is_ready};
 use super::host_state::HostState;
 use super::layout::{UNITS, api_server_unit, ca, dir};
 use super::restart::MARGIN;
+use super::running::minor_in_unit;
 use super::{KIND, all_ok, proxy};
 use crate::actions::ca_rotation::read_text;
 use crate::actions::host_state::Journal as _;
@@ -141,6 +142,29 @@ pub(in crate::actions) async fn start_after_restore(
     }
     // The API server comes last, so that an interrupted call is repeated.
     host.service(Action::Start, &server.name).await.map(drop)
+}
+
+/// Records on a node of the control plane `name` that a restore has brought back the data of Kubernetes 1.`minor`. Returns true if its
+/// API server may start with that data. Otherwise stops all components, so that not even a reboot starts them.
+pub(in crate::actions) async fn follow_older_data(
+    host: &Locked,
+    name: &str,
+    minor: u16,
+) -> Result<bool, HostError> {
+    let Some(found) = Deployed::read(host, name).await? else { return Ok(true) };
+    let may_start = found.definition.as_ref().and_then(minor_in_unit).is_some_and(|it| it <= minor);
+    if may_start {
+        host.service(Action::Enable, &found.unit.name).await?;
+    } else {
+        for component in Component::ALL {
+            let unit = format!("{}-{name}.service", component.program());
+            host.service(Action::Disable, &unit).await?;
+            host.service(Action::End, &unit).await?;
+        }
+    }
+    // The files for a rollback may be too new as well.
+    edit_journal(host, name, |it| (it.minor, it.previous) = (Some(minor), None)).await?;
+    Ok(may_start)
 }
 
 /// Returns true if a unit has no process, and will not start one by itself.

@@ -94,6 +94,7 @@ async fn attempt(
     };
     let mut lines =
         dry_run_flags(desired, component, layout.placement, layout.reported(), &scratch);
+    lines.extend(desired.emulation_flag(component, version));
     let copy_of = |path: &str| format!("{dir}/{}", path.rsplit('/').next().unwrap_or_default());
     let mut copies = Vec::new();
     for file in &wanted.files {

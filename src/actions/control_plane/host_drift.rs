@@ -25,14 +25,18 @@ impl HostObservation {
             self.unmanaged().map(|it| Finding::on(name, it)).into_iter().collect();
         for component in Component::ALL.iter().copied() {
             let (part, unit) = (self.facts.part(component), layout.unit(component));
-            let is_newer = part.on_disk.is_some_and(|it| run_config.desired.version < it.version);
+            let wanted = run_config.desired.version;
             if let Some((runs, called)) = self.mislabeled.get(&component) {
                 found.push(Finding::on(
                     name,
                     format!("{unit} runs version {runs} instead of {called}"),
                 ));
-            } else if is_newer {
-                // An apply never downgrades, so there is nothing to repair.
+            } else if let Some(newer) = part.on_disk.map(|it| it.version).filter(|it| wanted < *it)
+            {
+                found.push(Finding::on(
+                    name,
+                    format!("{unit} has version {newer} instead of {wanted}"),
+                ));
             } else if self.edited.contains(&component) && self.was_written_by_apply(component) {
                 found.push(Finding::on(
                     name,

@@ -57,7 +57,7 @@ impl HostReply<'_> {
     }
 
     /// Returns the content of a file as text. The text is empty if the file does not exist or is not UTF-8.
-    fn text(&self, path: &str) -> &str {
+    pub(super) fn text(&self, path: &str) -> &str {
         self.content(path).and_then(|it| std::str::from_utf8(it).ok()).unwrap_or_default()
     }
 

@@ -21,6 +21,9 @@ pub(super) struct HostState {
     /// generation too.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     restored: BTreeMap<String, u64>,
+    /// The highest minor version as which an API server may have written to the data that etcd has now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) minor: Option<u16>,
 }
 
 /// A description of the files that were saved for a rollback.

@@ -43,6 +43,7 @@ mod running;
 mod sealed_bundle;
 mod session;
 mod status;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,7 +59,7 @@ use planner::name::Name;
 pub use self::access::{ADMINISTRATORS, Access, issue};
 pub(in crate::actions) use self::adoption::offer_adoption;
 pub(super) use self::api_server::{
-    is_at_rest, observe_api_server, restart_api_server, start_after_restore,
+    follow_older_data, is_at_rest, observe_api_server, restart_api_server, start_after_restore,
 };
 pub use self::ca_holders::ca_statuses;
 pub(super) use self::check::{check, units};
@@ -80,6 +81,7 @@ pub use self::run_config::{RunConfig, profiles};
 pub use self::running::with_generation;
 pub use self::session::Session;
 pub use self::status::{NodeReport, Report, status};
+pub use self::upgrade::{Usage, usage};
 use crate::actions::{is_former, seen, split_answers};
 use crate::engine::{Fleet, World, most_severe};
 

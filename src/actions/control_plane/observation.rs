@@ -12,8 +12,8 @@ use host::messages::{self, FactsRequest, file};
 use host::{Host, HostError};
 use planner::artifacts::{Architecture, Project};
 use planner::control_plane::{
-    CaKind, Component, Desired, EncryptionFile, EncryptionKey, EtcdEndpoint, Facts, Keyring, Part,
-    Settings, UnmanagedEncryption, Version, is_read_in_part,
+    CaKind, Component, Desired, EncryptionFile, EncryptionKey, EtcdEndpoint, Facts, Keyring,
+    Minors, Part, Settings, UnmanagedEncryption, Version, is_read_in_part,
 };
 use planner::host::{MachineId, Owner};
 use planner::pki::{Found, Pair, Seen};
@@ -123,6 +123,11 @@ impl HostObservation {
     /// Returns the settings of the running API server.
     pub fn running(&self) -> Option<Settings> {
         self.facts.part(Component::ApiServer).running
+    }
+
+    /// Returns the minor versions as which the API server acts and has acted.
+    pub fn minors(&self) -> Minors {
+        self.facts.minors
     }
 
     /// Returns the etcd members that the running API server uses, unless they are the desired ones.
@@ -316,6 +321,7 @@ fn assemble(
             && run_config.desired.needs_key(Component::ApiServer)
             && encryption.as_ref().is_ok_and(EncryptionFile::stores_plaintext),
         had_other_etcd: super::etcd_requests::had_other_etcd(&recorded, run_config),
+        minors: raw.minors(),
         etcd_servers: raw.other_etcd_servers(),
         proxy: proxy.state,
         socket: super::running::socket(raw.server_arguments()),

@@ -1,6 +1,6 @@
 //! Execution of the planner's steps. The planner's documentation states what each step must guarantee.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use host::HostError;
 use host::messages::BindAdministratorsRequest;
@@ -55,6 +55,12 @@ impl ControlPlane<'_> {
             }
             Step::Reconfigure { host, components, version } => {
                 self.reconfigure(host, components, *version).await
+            }
+            Step::RecordMinor { hosts, minor, from } => {
+                if let Some(from_minor) = *from {
+                    self.back_up_before_upgrade(from_minor).await?;
+                }
+                self.update_journal(&Self::keys(hosts), |_, it| it.minor = Some(*minor)).await
             }
             Step::Confirm { hosts, .. } => {
                 let keys = Self::keys(hosts);
@@ -170,7 +176,12 @@ impl ControlPlane<'_> {
                 });
             }
         }
-        self.update_journal(keys, |_, it| it.is_begun = true).await?;
+        let minors = self.observations.iter().map(|(key, it)| (key.clone(), it.minors().on_disk));
+        let minors: BTreeMap<_, _> = minors.collect();
+        self.update_journal(keys, |key, it| {
+            (it.is_begun, it.minor) = (true, it.minor.max(minors.get(key).copied().flatten()));
+        })
+        .await?;
         // From now on a check would find this control plane's own objects.
         self.data = Data::Unknown;
         self.run(keys, &[Component::ApiServer], Action::Start).await

@@ -228,12 +228,14 @@ impl ControlPlane<'_> {
         self.run(&keys, components, Action::Restart).await
     }
 
-    /// Saves the current files for a rollback, unless an older working copy exists. The journal is updated last, so that it never refers
-    /// to an incomplete copy.
+    /// Saves the current files for a rollback, unless an older working copy exists or they are too new for the data. The journal is
+    /// updated last, so that it never refers to an incomplete copy.
     async fn save_rollback_copy(&mut self, host: &Name) -> Result<(), HostError> {
         let key = host.to_string();
-        let Some(observation) =
-            self.observations.get(&key).filter(|it| it.host_state.previous.is_none())
+        let Some(observation) = self
+            .observations
+            .get(&key)
+            .filter(|it| it.host_state.previous.is_none() && !it.minors().is_ahead_of_data())
         else {
             return Ok(());
         };

@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use formats::service::Definition;
+use formats::service::{self, Definition};
 use host::HostError;
 use planner::control_plane::{
-    Component, Desired, Etcd, EtcdEndpoint, GENERATION, Keyring, Route, Settings, Spec, Version,
-    etcd_servers,
+    Component, Desired, Etcd, EtcdEndpoint, GENERATION, Keyring, Minors, Route, Settings, Spec,
+    Version, acting_minor, etcd_servers,
 };
 
 use super::ControlPlane;
@@ -37,10 +37,30 @@ pub(super) fn socket(arguments: &[String]) -> Option<SocketAddr> {
     Some(SocketAddr::new(address, flag(arguments, "--secure-port=")?.parse().ok()?))
 }
 
+/// Returns the minor version as which the API server in this unit acts.
+pub(super) fn minor_in_unit(unit: &Definition) -> Option<u16> {
+    Some(acting_minor(unit.program.rsplit('/').nth(1)?.parse().ok()?, &unit.arguments))
+}
+
 impl HostReply<'_> {
     /// Returns the arguments of the API server's process. They are empty if it has none.
     pub(super) fn server_arguments(&self) -> &[String] {
         self.unit(Component::ApiServer).map(|it| it.arguments.as_slice()).unwrap_or_default()
+    }
+
+    /// Returns the minor versions of the API server according to the journal, the unit and the command line.
+    pub(super) fn minors(&self) -> Minors {
+        let server = Component::ApiServer;
+        let name = self.layout.reported().service(server);
+        let unit = service::parse(&name, self.text(&self.layout.unit_path(server)), "").ok();
+        // A process that has only just been forked does not have its arguments yet.
+        let arguments = self.server_arguments();
+        let version = self.runs(server).filter(|_| socket(arguments).is_some());
+        Minors {
+            recorded: self.host_state.minor,
+            on_disk: unit.as_ref().and_then(minor_in_unit),
+            running: version.map(|it| acting_minor(it, arguments)),
+        }
     }
 
     /// Returns the etcd members that the running API server uses, unless they are the desired ones.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clients::kubernetes::{Api, CallError, Credentials, Request};
 use host::{HostError, HostName};
+use planner::control_plane::{Version, parse_minor};
 use planner::health::CommonCause;
 use planner::kubernetes::Status;
 use planner::node_pool::ClusterSettings;
@@ -25,6 +26,7 @@ const RECONNECTS: usize = 3;
 #[derive(Deserialize)]
 struct Applied {
     version: String,
+    emulated_version: Option<String>,
     service_cidrs: Option<Vec<String>>,
     pod_cidrs: Option<Vec<String>>,
     cluster_domain: Option<String>,
@@ -83,11 +85,15 @@ impl Session {
             list.into_iter().flatten().filter_map(|it| it.parse().ok()).collect()
         };
         let arguments = applied.controller_manager.and_then(|it| it.extra_args).unwrap_or_default();
+        let version: Version = applied
+            .version
+            .parse()
+            .map_err(|it| self.failed("parse the recorded Kubernetes version", format!("{it}")))?;
+        let emulated = applied.emulated_version.as_deref().and_then(parse_minor);
         let settings = ClusterSettings {
             name: name.to_owned(),
-            version: applied.version.parse().map_err(|it| {
-                self.failed("parse the recorded Kubernetes version", format!("{it}"))
-            })?,
+            version,
+            emulated: emulated.filter(|it| *it < version.minor),
             endpoint: self.endpoint.clone(),
             ca: self.access.trusted(),
             service_cidrs: ranges(applied.service_cidrs),

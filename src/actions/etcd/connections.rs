@@ -83,6 +83,7 @@ mod tests {
             revision: 1,
             db_size: 1,
             db_size_in_use: 1,
+            storage: planner::etcd::Storage::default(),
         };
         let member = |id| Member {
             id: MemberId(id),

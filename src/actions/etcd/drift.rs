@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use planner::etcd::Owner;
+use planner::etcd::{Owner, Version};
 use planner::health::Finding;
 use planner::pki;
 
@@ -16,7 +16,9 @@ pub fn drift(
     observations: &BTreeMap<String, HostObservation>,
 ) -> Vec<Finding> {
     let hosts = layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
-    let mut found: Vec<_> = hosts.flat_map(|(layout, seen)| of_host(layout, seen)).collect();
+    let mut found: Vec<_> = hosts
+        .flat_map(|(layout, seen)| of_host(layout, seen, run_config.desired.version))
+        .collect();
     if !observations.is_empty()
         && let Ok(desired) = certificates::desired(run_config, layouts, observations)
     {
@@ -29,7 +31,7 @@ pub fn drift(
     found
 }
 
-fn of_host(layout: &HostLayout, seen: &HostObservation) -> Vec<Finding> {
+fn of_host(layout: &HostLayout, seen: &HostObservation, wanted: Version) -> Vec<Finding> {
     let (name, unit, facts) = (&layout.name, layout.unit(), &seen.facts);
     if !facts.is_ours() {
         return vec![Finding::not_owned(name, &facts.owner, "the cluster")];
@@ -37,8 +39,13 @@ fn of_host(layout: &HostLayout, seen: &HostObservation) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some((runs, called)) = seen.mislabeled {
         found.push(Finding::on(name, format!("{unit} runs etcd {runs} instead of {called}")));
-    } else if seen.is_newer {
-        // Not drift: an apply never downgrades etcd.
+    } else if let Some(newer) = seen.newer {
+        // The refresh warns of a version from which no apply leads back.
+        if newer.check_change(wanted).is_ok() {
+            found.push(Finding::on(name, format!("{unit} has etcd {newer} instead of {wanted}")));
+        }
+    } else if let Some(older) = facts.on_disk.map(|it| it.version).filter(|it| *it < wanted) {
+        found.push(Finding::on(name, format!("{unit} has etcd {older} instead of {wanted}")));
     } else if seen.is_unit_edited {
         found.push(Finding::on(name, format!("{unit} was edited")));
     } else if facts.running.is_some_and(|it| !it.is_current) {

@@ -42,16 +42,16 @@ pub fn is_full(health: &BTreeMap<String, Option<Health>>) -> bool {
     problems.into_iter().any(|it| it.contains("NOSPACE"))
 }
 
-/// Returns the member list and the alarms as a quorum knows them, without the status of each member. The health endpoint reports
-/// neither, so this needs a client certificate. Returns `None` if no voter answers in time.
-pub async fn query_cluster(fleet: &Fleet, access: &Access) -> Option<Cluster> {
+/// Returns the member list and the alarms as a quorum knows them, without the status of each member, and the minor version to which a
+/// downgrade is in progress. The health endpoint reports none of these. Returns `None` if no voter answers in time.
+pub async fn query_cluster(fleet: &Fleet, access: &Access) -> Option<(Cluster, Option<u16>)> {
     let credentials = credentials(fleet, access).await?;
     let asked = fleet.first(async |key, host| {
         let client = access.members[&key];
         let stream = host.forward(&client.to_string()).await?;
         let reported = async {
             let api = Api::open(stream, client.ip(), &credentials).await?;
-            tokio::try_join!(api.members(), api.alarms())
+            tokio::try_join!(api.members(), api.alarms(), api.status())
         };
         let reported = Box::pin(timeout(LIMIT, reported))
             .await
@@ -61,8 +61,8 @@ pub async fn query_cluster(fleet: &Fleet, access: &Access) -> Option<Cluster> {
             HostError::Unreachable { host, source }
         })
     });
-    let (list, alarms) = asked.await.ok()?;
-    Some(cluster(&list, &alarms))
+    let (list, alarms, status) = asked.await.ok()?;
+    Some((cluster(&list, &alarms), super::members::storage(&status).downgrade))
 }
 
 /// The result of checking the members' data.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use formats::backup::Upgrade;
 use planner::etcd::restore::Begun;
 use planner::etcd::{ClusterId, Data, Disk, MemberId, Name, PeerUrl, Token, Version};
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,9 @@ pub(super) struct HostState {
     /// The restore in progress, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) restoring: Option<Restoring>,
+    /// The upgrade of Kubernetes before which the snapshot of that restore was taken.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) undone_upgrade: Option<Upgrade>,
     /// The disk of each data directory that is not on the root file system, by path.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) disks: BTreeMap<String, Disk>,

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use clients::etcd::{AlarmMember, AlarmType, Api, CallError, Credentials, Members};
+use clients::etcd::{AlarmMember, AlarmType, Api, CallError, Credentials, Members, StatusResponse};
 use host::{Host, HostError, HostName};
-use planner::etcd::{Alarm, Cluster, ClusterId, Hashes, Member, MemberId, PeerUrl, Status, Unit};
+use planner::etcd::{
+    Alarm, Cluster, ClusterId, Hashes, Member, MemberId, PeerUrl, Status, Storage, Unit,
+};
 use tokio::time::timeout;
 
 use super::connections::{Connections, Serving};
@@ -194,6 +196,15 @@ pub(super) async fn ask_through(
     ask(Api::open(stream, address.ip(), credentials).await.ok()?, 0, false).await
 }
 
+pub(super) fn storage(reported: &StatusResponse) -> Storage {
+    let minor = |version: &str| version.split('.').nth(1)?.parse().ok();
+    let downgrade = reported.downgrade_info.as_ref().filter(|it| it.enabled);
+    Storage {
+        minor: minor(&reported.storage_version),
+        downgrade: downgrade.and_then(|it| minor(&it.target_version)),
+    }
+}
+
 /// Queries the status, member list and alarms of a member. Returns `None` if it does not answer.
 ///
 /// If `was_leaderless` is true and the member still has no leader, the member list is not requested: that request has already timed out
@@ -211,6 +222,7 @@ pub(super) async fn ask(api: Api, process: u32, was_leaderless: bool) -> Option<
             revision: u64::try_from(header.revision).unwrap_or_default(),
             db_size: u64::try_from(reported.db_size).unwrap_or_default(),
             db_size_in_use: u64::try_from(reported.db_size_in_use).unwrap_or_default(),
+            storage: storage(&reported),
         },
         has_leader: reported.leader != 0,
         // A learner answers no linearizable read.

@@ -8,6 +8,7 @@ mod certificates;
 mod check;
 mod connections;
 mod consumers;
+mod downgrade;
 mod drift;
 mod failure;
 #[cfg(test)]

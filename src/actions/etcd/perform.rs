@@ -91,6 +91,8 @@ impl EtcdCluster<'_> {
             Step::ForceRaftSnapshot { hosts, .. } => {
                 self.force_raft_snapshots(&Self::keys(hosts)).await
             }
+            Step::EnableDowngrade { minor } => self.enable_downgrade(*minor).await,
+            Step::CancelDowngrade { member } => self.cancel_downgrade(*member).await,
             Step::Disarm { member } => {
                 let (api, host) = self.voter(MemberId(0))?;
                 let done = api.disarm(member.0, AlarmType::Corrupt).await;

@@ -10,7 +10,9 @@ use host::HostError;
 use planner::kubernetes::ConfigMap;
 use planner::node_pool::node::{Drainer, Node, Registration};
 use planner::node_pool::objects::{self, Change, Object};
-use planner::node_pool::{Cluster, ClusterSettings, HostSettings, NodeFacts, Progress, addons};
+use planner::node_pool::{
+    AddonVersions, Cluster, ClusterSettings, HostSettings, NodeFacts, Progress, addons,
+};
 use serde_json::{Value, json};
 
 use super::{HostObservation, RunConfig};
@@ -33,10 +35,13 @@ impl ClusterView {
         let session = &config.session;
         let settings = if leaves { session.settings().await?.0 } else { settings(session).await? };
         let mut wanted = objects::for_kubelets();
+        let [proxy, dns] = AddonVersions::PATHS.map(|it| session.get(it));
+        let versions =
+            AddonVersions::new(&settings, &config.addons, tokio::try_join!(proxy, dns)?.into());
         let addons = addons(
             &settings,
             &config.registration.pool,
-            &config.settings.registry,
+            (&config.settings.registry, &versions),
             config.has_proxy,
             config.has_dns,
         );
@@ -91,6 +96,7 @@ impl ClusterView {
         let is_done = self.changes.is_empty() && self.mislabelled(config).next().is_none();
         Cluster {
             version: self.settings.version,
+            emulated: self.settings.emulated,
             free_ranges: self.settings.max_nodes().saturating_sub(self.nodes.len()),
             objects: if is_done { Progress::Done } else { Progress::Pending },
             nodes: self

@@ -25,6 +25,7 @@ use planner::artifacts::Digest;
 use planner::health::Finding;
 use planner::health::{CommonCause, Unusable};
 use planner::name::Name;
+use planner::node_pool::WantedAddons;
 pub use planner::node_pool::eviction::DrainPolicy;
 use planner::node_pool::node::Registration;
 use planner::node_pool::{
@@ -82,6 +83,8 @@ pub struct RunConfig {
     pub has_proxy: bool,
     /// True if the pool installs CoreDNS.
     pub has_dns: bool,
+    /// The settings that decide the versions of kube-proxy and CoreDNS.
+    pub addons: WantedAddons,
     /// Timeout and force setting of drains.
     pub drain: DrainPolicy,
     /// Source of the kubelet binaries.

@@ -15,6 +15,7 @@ mod proxies;
 mod recoveries;
 mod repairs;
 mod rotations;
+mod versions;
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

@@ -43,6 +43,12 @@ pub(super) fn refusal(
     let unreachable = unchanged_hosts::<ControlPlane>(prior, planned, &private.unreachable);
     for (key, node) in &mut observed.nodes {
         let (key, last) = (key.as_str(), last.get(key.as_str()).copied());
+        if let Node::Seen(facts) = node
+            && facts.serves()
+            && let Some(minors) = private.last.get(key).and_then(|it| it.minors)
+        {
+            facts.minors = minors;
+        }
         if unreachable.contains(key) {
             *node = Node::Unreachable { last };
         } else if let (Node::Seen(facts), Some(last)) = (node, last)

@@ -129,7 +129,9 @@ impl HostResource for ControlPlane {
         change: &Planning<OnHosts<Self>>,
         _: &Context,
     ) -> Diagnostics {
-        migration::preview(client, change).await.into_iter().collect()
+        let mut found = Box::pin(super::upgrade::preview(client, change)).await;
+        found.extend(migration::preview(client, change).await);
+        found
     }
 
     fn health_layer(client: &Client, state: &ControlPlaneModel) -> Option<Layer> {

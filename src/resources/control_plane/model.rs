@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use planner::control_plane::{AuditPolicy, CaKind, Domain, Endpoint, Issuer, Prefix, Version};
+use planner::control_plane::{
+    AuditPolicy, CaKind, Domain, Endpoint, Issuer, Prefix, Version, parse_minor,
+};
 use planner::health::Findings;
 use planner::name::{ClusterName, Name};
 use planner::pki::rotation::MAIN;
@@ -57,8 +59,12 @@ model! {
         /// Name of the control plane: lower-case letters, digits and `-`. It is used in paths and in the units `kube-apiserver-<name>`,
         /// `kube-controller-manager-<name>` and `kube-scheduler-<name>`.
         name: Value<String> = required().refuses_change().check(text("1 to 40 lower-case letters, digits and `-`, with no `-` at either end", |it| it.parse::<ClusterName>().is_ok())),
-        /// Kubernetes version, 1.34 or later. Upgrade by one minor version at a time. Downgrades are refused.
+        /// Kubernetes version, 1.34 or later. Upgrade by one minor version at a time. A lower patch release is a rolling change. A lower
+        /// minor version needs `emulated_version`, or the restore of the snapshot from before the upgrade.
         version: Value<String> = required().restarts(EVERYTHING).check(text("a version such as `1.34.4`", |it| it.parse::<Version>().is_ok())),
+        /// Minor version whose APIs, feature gates and stored formats the components keep: that of `version` or the one before. Set it
+        /// to the old version when you raise `version`, and you can go back without losing data. Removing it completes the upgrade.
+        emulated_version: Value<String> = optional().restarts(EVERYTHING).check(text("a minor version such as `1.36`", |it| parse_minor(it).is_some())),
         /// Address at which clients reach the control plane, as a literal `host:port`. The host is added to the certificates of the API
         /// servers. It does not need to resolve while this resource is applied.
         endpoint: Value<String> = required().changes_online().check(text("`host:port`, such as `api.example.test:6443` or `[2001:db8::1]:6443`", |it| it.parse::<Endpoint>().is_ok())),
@@ -172,6 +178,9 @@ model! {
         /// Certificate signing request for the next CA, in PEM, if `ca` is set without a key. The hosts store the private key.
         /// Otherwise null.
         ca_signing_request: Value<String> = computed(),
+        /// While the control plane emulates an earlier minor version, the release of that version which it ran last. Otherwise null. Give
+        /// it to node pools that follow `version`, because no kubelet may be newer than the emulated version.
+        previous_version: Value<String> = computed(),
         /// The `address:port` of each API server, by node name. Use it as `backends` of an `ha_load_balancer`.
         api_servers: Value<BTreeMap<String, Value<String>>> = computed(),
         /// The keys for the CAs, service accounts and Secrets, encrypted on a node to `recovery_recipients`. It is a text in the age

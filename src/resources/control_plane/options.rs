@@ -2,7 +2,7 @@
 //! validated, so that it can always be refreshed and destroyed.
 
 use planner::control_plane::{
-    Arguments, Component, OptionKind, Version, Word, check_gate_value, check_option,
+    Arguments, Component, OptionKind, Version, Word, check_gate_value, check_option, parse_minor,
 };
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
@@ -15,9 +15,16 @@ const SUMMARY: &str = "Invalid flag, feature gate or admission plugin";
 /// Validates flags, feature gates, admission plugins and YAML documents.
 pub(super) fn check(model: &ControlPlaneModel) -> Diagnostics {
     let version = model.version.known().and_then(|it| it.parse::<Version>().ok());
+    let emulated = model.emulated_version.known().and_then(|it| parse_minor(it));
+    let emulated = emulated
+        .filter(|it| version.is_none_or(|own| *it != own.minor))
+        .map(|it| Version::new(it, 0));
     let mut errors = Diagnostics::new();
     let mut judge = |kind, name: &str, at: Path| {
+        // The binary needs to know each option. Its flags do not depend on the version that it emulates.
+        let also = emulated.filter(|_| !matches!(kind, OptionKind::Flag(_)));
         let error = check_option(kind, name, version).err();
+        let error = error.or_else(|| check_option(kind, name, Some(also?)).err());
         let error = error.map(|it| Diagnostic::error(SUMMARY, &it).at(at));
         errors.extend(error);
     };
@@ -53,7 +60,8 @@ pub(super) fn check(model: &ControlPlaneModel) -> Diagnostics {
         judge(OptionKind::AdmissionPlugin, plugin, at);
     }
     for (gate, value) in model.feature_gates.known().into_iter().flatten() {
-        let error = version.and_then(|it| check_gate_value(gate, *value, it).err());
+        let acting = emulated.or(version).filter(|_| !model.emulated_version.is_unknown());
+        let error = acting.and_then(|it| check_gate_value(gate, *value, it).err());
         let at = Path::root("feature_gates").key(gate);
         errors.extend(error.map(|it| Diagnostic::error(SUMMARY, &it).at(at)));
     }

@@ -90,6 +90,10 @@ pub(super) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel
     }
     placeholders.defaults(&mut it);
     placeholders.text(&mut it.name, "x");
+    if it.version.is_unknown() {
+        it.emulated_version = Value::Null;
+    }
+    placeholders.omit(&mut it.emulated_version);
     placeholders.text(&mut it.version, "1.34.0");
     placeholders.text(&mut it.endpoint, "api.invalid:6443");
     for component in [&mut it.api_server, &mut it.controller_manager, &mut it.scheduler] {

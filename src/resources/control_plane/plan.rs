@@ -10,7 +10,7 @@ use tfplugin::path::Path;
 use super::model::complete;
 use super::{
     ControlPlane, authentication, check_change, forecast, options, postponement, recovery,
-    shared_ca, spec, step_plan,
+    shared_ca, spec, step_plan, upgrade,
 };
 use crate::provider::Client;
 use crate::shared::ca_settings::Known;
@@ -34,6 +34,7 @@ pub(super) fn plan(client: &Client, change: &mut Planning<OnHosts<ControlPlane>>
     let mut cas = planned.plan_cas(prior, findings, known);
     recovery::plan_bundle(prior, planned, is_lost || cas.changes_keys, findings);
     complete(planned);
+    upgrade::plan(prior, planned);
     super::cluster::plan(prior, planned, is_lost);
     let mut found = check_connections(&Path::root("nodes"), ControlPlane::hosts(planned), client);
     found.extend(prior.map(|it| check_change(it, planned, &change.private)).unwrap_or_default());
@@ -54,13 +55,16 @@ pub(super) fn plan(client: &Client, change: &mut Planning<OnHosts<ControlPlane>>
     let login = prior.map(|it| &it.authentication);
     found.extend(authentication::admin_group_warnings(login, &planned.authentication));
     found.extend(recovery::no_recipients(planned).filter(|_| is_edited(prior, planned)));
+    found.extend(upgrade::warnings(prior, planned));
+    if let Some(error) = upgrade::Change::of(prior, planned).and_then(|it| it.error()) {
+        found.push(spec::explain(&Refusal::Version(error)));
+        return found;
+    }
     change.private.departing = postponement::departing(prior, planned);
     let desired = match spec::desired(planned) {
         None => {
             change.private.common.approved =
                 approve_for_all_hosts::<ControlPlane>(&[Kind::Remove], prior);
-            let early = step_plan::early(prior, planned).map(Refusal::Version);
-            found.extend(early.iter().map(spec::explain));
             return found;
         }
         Some(Err(errors)) => {

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use formats::recovery::Recipient;
 use planner::control_plane::{
     Arguments, Audit, Component, Desired, Encryption, Environment, Etcd, Extras, Issuer, Refusal,
-    Route, Spec, Subject, TlsVersion, Word,
+    Route, Spec, Subject, TlsVersion, Word, parse_minor,
 };
 use planner::host::{Metrics, Placement};
 use planner::name::OnDestroy;
@@ -55,6 +55,15 @@ pub(super) fn for_keys(model: &ControlPlaneModel) -> Option<Desired> {
         model.kms.encode(),
     ];
     let is_known = settings.iter().all(tfplugin::value::Datum::is_wholly_known);
+    read(&with_placeholders(model).0)?.ok().filter(|_| is_known)
+}
+
+/// Like [`for_keys`], for the versions.
+pub(super) fn for_versions(model: &ControlPlaneModel) -> Option<Desired> {
+    let arguments = model.api_server.known().map(|it| it.extra_args.is_unknown());
+    let is_known = model.version.is_known()
+        && !model.emulated_version.is_unknown()
+        && arguments == Some(false);
     read(&with_placeholders(model).0)?.ok().filter(|_| is_known)
 }
 
@@ -111,6 +120,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         // The schema has already validated these values.
         name: model.name.known()?.parse().ok()?,
         version: model.version.known()?.parse().ok()?,
+        emulated: model.emulated_version.known().and_then(|it| parse_minor(it)),
         endpoint: model.endpoint.known()?.parse().ok()?,
         etcd: Etcd { endpoints, generation: u64::try_from(*etcd.generation.known()?).ok()? },
         route: Route::allowed_by(&etcd.ca_certificate.or_default(), &api_server.arguments),
@@ -143,10 +153,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         jwt,
         authorizers,
         serving_certificates,
-        tls_min_version: match model.tls_min_version.known()?.as_str() {
-            "1.3" => TlsVersion::V13,
-            _ => TlsVersion::V12,
-        },
+        tls_min_version: tls_version(model.tls_min_version.known()?),
         tls_cipher_suites: suites,
         metrics: Metrics::named(model.metrics.known()),
         shutdown_delay: *model.shutdown_delay.known()?,
@@ -161,6 +168,10 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         },
     };
     Some(Desired::new(spec).map_err(|refusals| refusals.iter().map(explain).collect()))
+}
+
+fn tls_version(text: &str) -> TlsVersion {
+    if text == "1.3" { TlsVersion::V13 } else { TlsVersion::V12 }
 }
 
 fn additional_issuers(model: &ControlPlaneModel) -> Option<BTreeSet<Issuer>> {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use planner::Kind;
 use planner::control_plane::{
-    Component, Data, Desired, Facts, KeysId, Leader, Leaders, Node, Observed, Part, ProxyState,
-    Refusal, Rewrite, Rotation, Route, Settings, Step, StoredBundle, Version, VersionError,
+    Component, Data, Desired, Facts, KeysId, Leader, Leaders, Minors, Node, Observed, Part,
+    ProxyState, Refusal, Rewrite, Rotation, Route, Settings, Step, StoredBundle, Version,
     changed_settings, describe_steps, is_sufficient, next, predict, read_at_start, renders_same,
 };
 use planner::health::About;
@@ -15,7 +15,8 @@ use tfplugin::value::Value;
 
 use super::model::{ControlPlaneModel, NodeModel, name, nodes};
 use super::spec::desired as specified;
-use super::{ControlPlane, PrivateState, postponement};
+use super::upgrade::Change;
+use super::{ControlPlane, Last, PrivateState, postponement};
 use crate::actions::control_plane::{RemoveRetiredCas, with_generation};
 use crate::engine::{ApprovedChanges, steps_of};
 use crate::shared::host_resource::instances::old_machines;
@@ -144,15 +145,6 @@ fn add_begun(observed: &mut Observed, begun: &BTreeMap<String, NodeModel>) {
     }
 }
 
-/// Checks the version change. This is possible even while parts of the configuration are still unknown.
-pub(super) fn early(
-    prior: Option<&ControlPlaneModel>,
-    planned: &ControlPlaneModel,
-) -> Option<VersionError> {
-    let version = |it: &ControlPlaneModel| it.version.known()?.parse::<Version>().ok();
-    version(prior?)?.check_upgrade(version(planned)?).err()
-}
-
 fn observed(
     prior: Option<&ControlPlaneModel>,
     planned: &ControlPlaneModel,
@@ -167,6 +159,7 @@ fn observed(
     let has_same_sans = before.as_ref().is_some_and(|it| it.metrics == desired.metrics)
         && prior.is_some_and(|it| sans(it) == sans(planned) && it.endpoint == planned.endpoint);
     let replaced = old_machines::<ControlPlane>(prior, planned);
+    let goes_back = Change::of(prior, planned).is_some_and(|it| it.is_way_back());
     // A replaced machine is empty. If no machine stays, `is_lost` describes the nodes instead.
     let is_empty =
         |key: &Name| !is_lost && replaced.len() < old.len() && replaced.contains(key.as_str());
@@ -176,6 +169,13 @@ fn observed(
         if let (Some(before), Some(was)) = (&before, was) {
             set_healthy(&mut facts, (before, was), (desired, key));
             set_last_members(&mut facts, private, was);
+            if goes_back {
+                set_restored(&mut facts, desired);
+            } else if let Some(last) =
+                private.last.get(was.as_str()).filter(|_| !private.common.findings.is_empty())
+            {
+                set_last_version(&mut facts, last, desired);
+            }
             if is_etcd_ca_changed(prior, planned) {
                 facts
                     .parts
@@ -253,7 +253,7 @@ fn set_healthy(facts: &mut Facts, before: (&Desired, &Name), now: (&Desired, &Na
     let version = before.0.version;
     facts.owner = Owner::Ours { is_current: true };
     facts.keys = Some(KeysId(String::new()));
-    facts.is_begun = true;
+    (facts.is_begun, facts.minors) = (true, Minors::all(before.0.minor()));
     facts.rotation = Rotation::finished(before.0);
     facts.installed = BTreeSet::from([version]);
     facts.certificates = Certificates::Good;
@@ -278,6 +278,26 @@ fn set_healthy(facts: &mut Facts, before: (&Desired, &Name), now: (&Desired, &Na
             settings(renders_same(*component, before, (&equivalent, now.1), read_at_start));
         let part = Part { unit: Unit::Running, on_disk, running };
         *facts.part_mut(*component) = part;
+    }
+}
+
+/// Marks the components as stopped by the restore of the snapshot from before an upgrade.
+fn set_restored(facts: &mut Facts, desired: &Desired) {
+    (facts.minors.recorded, facts.minors.running) = (Some(desired.minor()), None);
+    for part in &mut facts.parts {
+        (part.unit, part.running) = (Unit::Stopped, None);
+    }
+}
+
+/// Replaces the version in the state by the one that an interrupted apply has left, if this apply is going to change that.
+fn set_last_version(facts: &mut Facts, last: &Last, desired: &Desired) {
+    let version = last.version.parse::<Version>().ok().filter(|it| *it != desired.version);
+    let minors = last.minors.filter(|it| it.written() <= Some(desired.minor()));
+    if let Some((version, minors)) = version.zip(minors)
+        && version.check_change(desired.version).is_ok()
+    {
+        facts.minors = minors;
+        facts.parts.iter_mut().flat_map(|it| &mut it.running).for_each(|it| it.version = version);
     }
 }
 

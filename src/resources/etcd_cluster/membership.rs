@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use planner::etcd::{
-    Cluster, Data, Facts, HealthIssue, Host, Member, MemberId, Observed, PeerUrl, Status, Unit,
-    Version,
+    Cluster, Data, Facts, HealthIssue, Host, Member, MemberId, Observed, PeerUrl, Status, Storage,
+    Unit, Version,
 };
 use planner::health::Finding;
 use serde::{Deserialize, Serialize};
@@ -128,6 +128,7 @@ impl Listed {
                 revision: 1,
                 db_size: 1,
                 db_size_in_use: 1,
+                storage: Storage::default(),
             };
             Member {
                 id: MemberId(*id),

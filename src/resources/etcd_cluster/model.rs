@@ -46,7 +46,7 @@ model! {
         /// Name of the cluster: lower-case letters, digits and `-`. It is used in the cluster token, the unit `etcd-<name>` and file
         /// paths.
         name: Value<String> = required().refuses_change().check(text("1 to 40 lower-case letters, digits and `-`, with no `-` at either end", |it| it.parse::<ClusterName>().is_ok())),
-        /// Version of etcd: at least 3.5.33, 3.6.14 or 3.7.1. An upgrade cannot skip a minor version, and downgrades are refused.
+        /// Version of etcd: at least 3.5.33, 3.6.14 or 3.7.1. Neither an upgrade nor a downgrade can skip a minor version.
         version: Value<String> = required().restarts("etcd").check(text("a version such as `3.6.16`", |it| it.parse::<Version>().is_ok())),
         /// Members of the cluster, keyed by a stable name. A new cluster needs 1, 3, 5 or 7 members. The maximum is 7.
         members: Value<BTreeMap<String, EtcdMemberModel>> = required().changes("members are added and removed one at a time, without replacing the cluster"),

@@ -24,11 +24,12 @@ pub(super) async fn refresh(
 ) -> Refreshed {
     let RunInputs { run_config, mut layouts, locations, .. } = inputs;
     let access = access(state, private, &run_config, &layouts);
-    let ((mut observations, mut unchecked), mut health, cluster) = tokio::join!(
+    let ((mut observations, mut unchecked), mut health, answer) = tokio::join!(
         observe_all(fleet, &layouts, &run_config),
         query_health(fleet, &layouts, &run_config),
         query_cluster(fleet, &access)
     );
+    let (cluster, downgrade) = answer.unzip();
     let has_alarm = cluster.as_ref().is_some_and(|it| it.has_alarm(Alarm::Corrupt));
     let is_suspect = has_alarm || consistency::is_suspect(private);
     let DataCheck { cluster: compared, damaged } =
@@ -36,7 +37,9 @@ pub(super) async fn refresh(
     let cluster = compared.or(cluster);
     let rebuildable = damaged.iter().filter(|(_, refusal)| refusal.is_none());
     let rebuildable = rebuildable.map(|(key, _)| key.clone()).collect();
+    let downgrade = downgrade.unwrap_or(private.downgrade);
     remember(private, state, (&observations, &locations), (cluster.as_ref(), &rebuildable));
+    private.downgrade = downgrade;
     let left = private.begun.drift(&mut observations);
     layouts.retain(|key, _| !is_former(key));
     unchecked.retain(|key, _| !is_former(key));
@@ -60,6 +63,8 @@ pub(super) async fn refresh(
     drifts.extend(private.is_full.then(|| {
         Finding::new("the storage quota is exhausted, so the cluster refuses writes (NOSPACE)")
     }));
+    let unfinished = |minor| Finding::new(format!("a downgrade to etcd 3.{minor} is unfinished"));
+    drifts.extend(private.downgrade.map(unfinished));
     drifts.extend(consistency::drift(private));
     let keys = keys(state);
     drifts.extend(private.listed.drift(&keys));

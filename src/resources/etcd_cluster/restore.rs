@@ -55,8 +55,9 @@ model! {
         /// Directory on the hosts in which an `ha_etcd_backup` stores its snapshots.
         directory: Value<String> = optional().check(text("an absolute path", |it| it.starts_with('/') && !it.ends_with('/'))),
         /// Name of a snapshot in `store` or `directory`, the exact name of another tool's file there, or `latest` for the newest
-        /// verified snapshot. `latest` skips damaged snapshots and those that were taken under a CORRUPT alarm. Warnings of the plan and
-        /// the apply name the snapshot that is used.
+        /// verified snapshot. `latest` skips damaged snapshots and those that were taken under a CORRUPT alarm. `before-upgrade`
+        /// stands for the snapshot from before the last minor upgrade of Kubernetes. Warnings of the plan and the apply name the snapshot
+        /// that is used.
         snapshot: Value<String> = optional().default("latest").check(text("a name without `/`", |it| !it.is_empty() && !it.contains('/'))),
         /// Allows a snapshot of another cluster: set it to `cluster_resource` from the snapshot's manifest. By default, a restore
         /// accepts only snapshots of this cluster and of the clusters that it was created from.

@@ -6,7 +6,7 @@ use planner::Kind;
 use planner::etcd::{
     Alarm, Certificates, Cluster, ClusterId, Data, Desired, Done, Exit, Facts, Former, Hashes,
     Host, MachineId, Member, MemberId, Name, Observed, Owner, Refusal, Settings, Status, Step,
-    Unit, Version, next, predict,
+    Storage, Unit, Version, next, predict,
 };
 
 use super::degraded::{self, DegradedMember};
@@ -106,7 +106,8 @@ pub(super) fn elect_leader(cluster: &mut Cluster) {
     }
 }
 
-/// Marks the members that the last refresh found running with other settings than the state has. Returns `None` if there are none.
+/// Marks the members that the last refresh found running with another version or other settings than the state has. Returns `None` if
+/// there are none, and no downgrade is in progress.
 fn with_drifted_units(
     mut observed: Observed,
     prior: &EtcdClusterModel,
@@ -115,18 +116,25 @@ fn with_drifted_units(
     if prior.drift.known().is_none_or(Vec::is_empty) {
         return None;
     }
-    let mut has_drifted = false;
+    let (cluster, mut has_drifted) = (observed.cluster.as_mut()?, private.downgrade.is_some());
     for (name, host) in &mut observed.hosts {
         if let Host::Seen(facts) = host
             && let Some(running) = &mut facts.running
             && let Some(last) = private.last.get(name.as_str())
-            && !last.is_current
-            && prior.version.known() == Some(&last.version)
+            && let Ok(version) = last.version.parse()
+            && (!last.is_current || running.version != version)
         {
-            running.is_current = false;
-            has_drifted = true;
+            (running.version, has_drifted) = (version, true);
+            running.is_current &= last.is_current;
+            facts.installed.insert(version);
+            let own = cluster
+                .members
+                .iter_mut()
+                .filter(|it| facts.data.is_some_and(|data| data.member == it.id));
+            own.filter_map(|it| it.status.as_mut()).for_each(|it| it.version = version);
         }
     }
+    cluster.predict_storage(private.downgrade);
     has_drifted.then_some(observed)
 }
 
@@ -190,7 +198,7 @@ pub(super) fn early_refusal(
         // A restore may change the version in any direction.
         _ if super::restore::raises_generation(prior, planned) != Some(false) => None,
         (None, Some(version)) => version.check_new().err(),
-        (Some(Some(from)), Some(to)) => from.check_upgrade(to).err(),
+        (Some(Some(from)), Some(to)) => from.check_change(to).err(),
         _ => None,
     };
     let size = planned.members.known().map(BTreeMap::len).filter(|it| it.is_multiple_of(2));
@@ -357,6 +365,7 @@ fn cluster(prior: &EtcdClusterModel, desired: &Desired) -> Cluster {
                 revision: 1,
                 db_size: 1,
                 db_size_in_use: 1,
+                storage: Storage::default(),
             }),
         })
     };

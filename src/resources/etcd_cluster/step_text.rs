@@ -42,7 +42,8 @@ pub(super) fn describe(
             lines.push(step.to_string());
             continue;
         };
-        let mut reasons: Vec<String> = upgrade(prior, *version).into_iter().collect();
+        let mut reasons: Vec<String> =
+            version_change(host, prior, *version, private).into_iter().collect();
         if configured.insert(host) {
             reasons.extend(changed_settings(prior, planned));
             reasons.extend(member_changes(host, prior, planned, desired));
@@ -70,10 +71,18 @@ fn takes_down_serving_member(step: &Step, desired: &Desired, private: &PrivateSt
     }
 }
 
-/// Describes the upgrade, if `version` differs from the version in the state.
-fn upgrade(prior: &EtcdClusterModel, version: Version) -> Option<String> {
-    let before: Version = prior.version.known()?.parse().ok()?;
-    (before != version).then(|| format!("upgrade to {version}"))
+/// Describes the change, if `version` differs from that in the state, or else from the one that the member last ran.
+fn version_change(
+    member: &Name,
+    prior: &EtcdClusterModel,
+    version: Version,
+    private: &PrivateState,
+) -> Option<String> {
+    let last = private.last.get(member.as_str()).map(|it| &it.version);
+    let mut before =
+        prior.version.known().into_iter().chain(last).filter_map(|it| it.parse::<Version>().ok());
+    let change = if before.find(|it| *it != version)? < version { "upgrade" } else { "downgrade" };
+    Some(format!("{change} to {version}"))
 }
 
 /// Names the changed attributes that restart every member, except for `version`.

@@ -35,7 +35,8 @@ model! {
         name: Value<String> = required().changes("the pool is renamed, and no pod is evicted").check(text("1 to 40 lower-case letters, digits and `-`, with no `-` at the start or end", |it| it.parse::<ClusterName>().is_ok())),
         /// The control plane to join: the `access` attribute of an `ha_control_plane`.
         control_plane: Value<ControlPlaneAccessModel> = required().from_resource().changes("if the endpoint or the CA changes, nodes are drained and restarted; after an etcd restore, Node objects and add-ons are repaired"),
-        /// Version of the kubelets. Its minor version must be that of the control plane, or at most three older.
+        /// Version of the kubelets. Its minor version must be that of the control plane, or at most three older. While the
+        /// control plane has `emulated_version`, that version counts.
         version: Value<String> = required().changes(ROLLING_RESTART).check(text("a version such as `1.34.4`, with a minor version that `ha_control_plane` supports", |value| value.parse::<Version>().is_ok_and(|it| it.check_known().is_ok()))),
         /// The nodes, keyed by their names in Kubernetes.
         nodes: Value<BTreeMap<String, PoolNodeModel>> = required().changes("added nodes join first, then removed nodes are drained and deleted"),
@@ -77,6 +78,9 @@ model! {
         network_addons: Value<bool> = optional().default(true).changes("`false` deletes the add-ons that this pool has installed"),
         /// Set to `false` to install CoreDNS without kube-proxy, for a pod network that replaces kube-proxy. Set it on all pools.
         kube_proxy: Value<bool> = optional().default(true),
+        /// Version of CoreDNS. Set it alike on all pools. By default, a new cluster gets the version that kubeadm installs, but at least
+        /// 1.14.2. An existing cluster keeps its version until this pool is upgraded to a later minor version.
+        coredns_version: Value<String> = optional().changes("replaces the pods of CoreDNS one at a time").check(text("a version such as `1.14.6`", super::runtime::is_version)),
         /// Names of nodes whose machines are gone permanently. A destroy does not wait for them.
         lost_hosts: Value<BTreeSet<String>> = optional().default(Datum::Set(Set(Vec::new()))).records_change(),
         /// If `true`, destroying the pool is refused.

@@ -20,7 +20,7 @@ use crate::shared::explain::refused;
 model! {
     /// Settings of containerd.
     pub(crate) struct RuntimeModel {
-        /// Version of a containerd release to install instead of the package, such as `2.3.4`. It is downloaded as the provider's
+        /// Version of a containerd release to install instead of the package, such as `2.3.7`. It is downloaded as the provider's
         /// `artifacts` specifies, and verified against its published checksum or the one in `artifacts.checksums`.
         version: Value<String> = optional().changes(ROLLING_RESTART).check(text("a version such as `2.3.4`", is_version)),
         /// Version of the runc release that is installed with `version`. Default: 1.4.3, or the host's own runc if `packages` is set.
@@ -117,7 +117,7 @@ fn with_unix_lines(text: &str) -> String {
     text.trim_start_matches('\u{feff}').replace("\r\n", "\n")
 }
 
-fn is_version(text: &str) -> bool {
+pub(super) fn is_version(text: &str) -> bool {
     text.parse::<Version>().is_ok()
 }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use formats::node::CLOUD_LABEL;
 use planner::artifacts::Project;
+use planner::control_plane::Version;
+use planner::node_pool::WantedAddons;
 use planner::node_pool::node::{NodeRegistration, Registration, Taint};
 use planner::node_pool::{Desired, Settings};
 use serde_json::{Map, Value as Json, json};
@@ -77,6 +79,7 @@ fn registration(model: &NodePoolModel) -> Registration {
 pub(super) fn run_config(
     client: &Client,
     model: &NodePoolModel,
+    prior: Option<&NodePoolModel>,
     own: OwnedResource,
     former_names: BTreeSet<String>,
 ) -> Result<RunConfig, Unresolved> {
@@ -104,6 +107,13 @@ pub(super) fn run_config(
             .collect(),
         has_proxy: has_dns && model.kube_proxy.or_default(),
         has_dns,
+        addons: WantedAddons {
+            kubelet: desired.version,
+            coredns: model.coredns_version.known().cloned(),
+            is_upgrade: prior
+                .and_then(|it| it.version.known()?.parse::<Version>().ok())
+                .is_some_and(|it| it.minor < desired.version.minor),
+        },
         drain: model.drain.or_default().policy(),
         kubernetes: programs(client, Project::Kubernetes)?,
         containerd: programs(client, Project::Containerd)?,

@@ -76,7 +76,8 @@ fn observed(
     let has_same_binaries =
         prior.version == planned.version && prior.releases() == planned.releases();
     let has_same_addons = (&prior.network_addons, &prior.kube_proxy, &prior.version)
-        == (&planned.network_addons, &planned.kube_proxy, &planned.version);
+        == (&planned.network_addons, &planned.kube_proxy, &planned.version)
+        && (prior.coredns_version == planned.coredns_version || planned.coredns_version.is_null());
     let has_same_labels = (&prior.labels, &prior.taints, &prior.cloud_provider)
         == (&planned.labels, &planned.taints, &planned.cloud_provider);
     let objects =
@@ -87,6 +88,7 @@ fn observed(
         };
     let mut cluster = Cluster {
         version: desired.version,
+        emulated: None,
         free_ranges: usize::MAX,
         objects,
         nodes: BTreeMap::new(),

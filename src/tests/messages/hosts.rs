@@ -217,7 +217,7 @@ pub(super) fn warnings() -> Vec<String> {
     use planner::control_plane::Warning as K;
     let (member, node) = (|| "etcd-2".parse().unwrap(), || "cp-2".parse().unwrap());
     let version = |it: &str| -> etcd::Version { it.parse().unwrap() };
-    let newer = H::Newer { name: member(), found: version("3.7.1"), specified: version("3.6.16") };
+    let newer = H::Newer { name: member(), found: version("3.7.1"), specified: version("3.5.35") };
     let members = [
         W::NoAnswer(member()),
         W::LeftBehind(member()),
@@ -256,7 +256,10 @@ pub(super) fn warnings() -> Vec<String> {
     let health = health.iter().map(etcd_cluster::refresh::warning);
     let issuer = control_plane::tests::mismatched_issuer();
     let all = all.chain(health).chain(network::warning(&network)).chain([issuer]);
-    listed(all.chain(control_plane::tests::postponements()))
+    listed(
+        all.chain(control_plane::tests::postponements())
+            .chain(control_plane::tests::upgrade_diagnostics()),
+    )
 }
 
 pub(super) fn records() -> Vec<String> {

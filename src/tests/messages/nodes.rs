@@ -101,6 +101,7 @@ fn failed_applies() -> Vec<Diagnostic> {
     let refusals = obstacles.into_iter().map(|it| Refusal::Unsuitable(w1(), it)).chain([
         Refusal::Foreign(w1(), s("the node_pool \"workers\" with the id 6f1c")),
         Refusal::Skew(Version::new(35, 4), Version::new(34, 4)),
+        Refusal::Emulated(Version::new(37, 3), 36),
         Refusal::NameTaken(w1()),
         Refusal::SameMachine("web".parse().unwrap(), w1()),
         Refusal::NoPodRange(3, 2),

@@ -21,7 +21,7 @@ const RESTORE: &str =
 const POOL: &str = r#"resource "ha_node_pool" "this" {
   name          = "workers"
   control_plane = ha_control_plane.this.access
-  version       = "1.34.4"
+  version       = "1.37.3"
   nodes         = {}
 }
 "#;

@@ -16,9 +16,9 @@ use crate::processes::{gogc, until_within};
 use crate::run::Run;
 
 /// The version of etcd.
-pub const ETCD: &str = "3.6.16";
+pub const ETCD: &str = "3.7.4";
 /// The version of Kubernetes.
-pub const VERSION: &str = "1.34.4";
+pub const VERSION: &str = "1.37.3";
 /// The keys of the nodes.
 pub const NODES: [&str; 3] = ["a", "b", "c"];
 /// The port of API servers.

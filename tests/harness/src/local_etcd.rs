@@ -13,7 +13,7 @@ use crate::local_hosts::{LocalHosts, processes_of};
 use crate::run::Run;
 
 /// The version of etcd.
-pub const VERSION: &str = "3.6.16";
+pub const VERSION: &str = "3.7.4";
 /// The names of the hosts.
 pub const NODES: [&str; 5] = ["a", "b", "c", "d", "e"];
 

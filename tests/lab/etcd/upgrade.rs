@@ -1,4 +1,4 @@
-//! Tests of etcd minor upgrades, and of the checks that block an upgrade.
+//! Tests of etcd minor upgrades and a downgrade, and of the checks that block an upgrade.
 
 use std::fs;
 use std::time::Duration;
@@ -28,7 +28,10 @@ fn upgrades_every_minor_with_opentofu() {
         .prints("restart etcd on a: upgrade to 3.6");
     planned(&on, &client, &all, "an upgrade to 3.6");
     on.spec(first, &ABC, UNPROTECTED);
-    on.at.plan_fails().prints("cannot be downgraded to");
+    on.at.plan().run.prints("start etcd's downgrade to 3.5");
+    planned(&on, &client, &all, "a downgrade to 3.5");
+    on.spec(second, &ABC, UNPROTECTED);
+    planned(&on, &client, &all, "a second upgrade to 3.6");
 
     // An archive that differs from the published one must never be installed.
     on.spec(third, &ABC, UNPROTECTED);

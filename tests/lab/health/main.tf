@@ -37,8 +37,8 @@ module "control_plane" {
   source = "../../../modules/control-plane"
 
   name               = "prod"
-  etcd_version       = "3.6.16"
-  kubernetes_version = "1.34.4"
+  etcd_version       = "3.7.4"
+  kubernetes_version = "1.37.3"
   endpoint           = "${split("/", var.virtual_ip)[0]}:6443"
 
   hosts               = local.hosts

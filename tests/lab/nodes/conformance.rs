@@ -1,15 +1,19 @@
-//! A run of the Kubernetes conformance tests for traffic between nodes, compared with the result in the nodes guide.
+//! The conformance tests of Kubernetes on a cluster that was upgraded, compared with the result in the nodes guide.
 
 use std::fs;
 use std::process::Command;
 
 use harness::engine::Engine;
+use harness::lab::control_plane::PREVIOUS;
 use harness::lab::program::run;
 
 use super::{NodesEnv, VERSION, hosts};
 
-/// The selected tests, whose pods need only the agnhost image.
-const FOCUS: &str = r"(two untainted nodes|Granular Checks: Pods|Services should .*(functioning NodePort|session affinity|serve )).*\[Conformance\]";
+/// The tests of the API machinery, of authentication and authorization, and of traffic between nodes.
+const FOCUS: &str = r"(\[sig-(api-machinery|auth)\]|two untainted nodes|Granular Checks: Pods|Services should .*(functioning NodePort|session affinity|serve )).*\[Conformance\]";
+
+/// This test needs images of the sample API server and of etcd.
+const SKIP: &str = "Sample API Server";
 
 #[test]
 #[ignore = "minutes: run by `make soak`"]
@@ -18,26 +22,54 @@ fn passes_conformance_tests() {
     let built = run(&harness::paths::script("lab-conformance"), &[VERSION]);
     let (built, at) = (built.unwrap().trim().to_owned(), &on.control_plane.on.at);
     let mut env = NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2)]);
-    let image = format!("{built}/agnhost.tar");
-    env.pool["image_archives"][&image] = run("sha256sum", &[&image]).unwrap()[..64].into();
-    env.example().apply_until_clean();
+    // Some tests fill the nodes.
+    env.pool["kubelet"]["max_pods"] = 20.into();
+    upgrade(&mut env, &format!("{built}/images.tar"));
 
     fs::write(at.path("registries.yaml"), "promoterE2eRegistry: localhost/e2e").unwrap();
-    let output = Command::new(format!("{built}/e2e.test"))
-        .args(["--provider=skeleton", "--ginkgo.no-color", "--ginkgo.silence-skips"])
-        .arg(format!("--ginkgo.focus={FOCUS}"))
-        .arg(format!(
-            "--kubectl-path={}",
-            on.control_plane.on.artifacts().join("kubectl").display()
-        ))
+    let (log, kubectl) = (at.path("e2e.log"), on.control_plane.on.artifacts().join("kubectl"));
+    let status = Command::new(format!("{built}/ginkgo"))
+        .args(["--procs=4", "--no-color", "--silence-skips", "--focus", FOCUS, "--skip", SKIP])
+        .args([&format!("{built}/e2e.test"), "--", "--provider=skeleton"])
+        .arg(format!("--kubectl-path={}", kubectl.display()))
         .env("KUBECONFIG", at.path("kubeconfig"))
         .env("KUBE_TEST_REPO_LIST", at.path("registries.yaml"))
         .env("HOME", at.path("home"))
-        .output()
+        .stdout(fs::File::create(&log).unwrap())
+        .status()
         .unwrap();
-    let report = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{report}{}", String::from_utf8_lossy(&output.stderr));
+    let report = fs::read_to_string(log).unwrap();
+    assert!(status.success(), "{report}");
     let passed = report.split_once("SUCCESS! -- ").unwrap().1.split(' ').next().unwrap();
     let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guides/nodes.md"));
     assert!(page.unwrap().contains(&format!("passes {passed} conformance tests")), "{report}");
+}
+
+/// Creates the cluster with the previous minor version, and upgrades it in two steps. The nodes also get the archive `images`.
+fn upgrade(env: &mut NodesEnv<'_>, images: &str) {
+    let versions = |env: &NodesEnv<'_>| {
+        let kubelets = env.kubectl("get nodes -o jsonpath={..kubeletVersion}");
+        let add_ons = env.kubectl("-n kube-system get deployment,daemonset -o jsonpath={..image}");
+        format!("{kubelets} {add_ons}")
+    };
+    env.use_version(PREVIOUS);
+    env.example().apply_until_clean();
+    let before = versions(env);
+    assert!(before.contains("coredns:v1.14.2"), "{before}");
+
+    env.on.control_plane.offer(VERSION);
+    env.example.variables.insert("kubernetes_version", VERSION.to_owned());
+    env.example.variables.insert("emulated_version", "1.36".to_owned());
+    env.example().apply_until_clean().never_prints("drain w1");
+    assert_eq!(versions(env), before);
+    env.pool["version"] = VERSION.into();
+    env.apply_fails("is not compatible with a control plane that emulates 1.36");
+
+    env.use_version(VERSION);
+    env.pool["version"].take();
+    env.pool["image_archives"][images] = run("sha256sum", &[images]).unwrap()[..64].into();
+    env.example.variables.remove("emulated_version");
+    env.example().apply_until_clean();
+    let after = versions(env);
+    assert!(after.contains("coredns:v1.14.6") && !after.contains(PREVIOUS), "{after}");
 }

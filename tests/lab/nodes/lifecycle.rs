@@ -4,13 +4,13 @@ use std::fs;
 use std::time::Instant;
 
 use harness::engine::Engine;
+use harness::lab::control_plane::{PREVIOUS, VERSION};
 use serde_json::json;
 
-use super::{LIMIT, NodesEnv, archives, hosts, join, webhook};
+use super::{LIMIT, NodesEnv, hosts, join, webhook};
 use crate::running_apply::{during_command, kill_provider};
 
 const WORKERS: &str = r#"module.control_plane.ha_node_pool.this["workers"]"#;
-const NEXT: &str = "1.35.4";
 
 #[test]
 fn runs_cluster_example() {
@@ -68,19 +68,16 @@ fn upgrades_and_replaces_nodes() {
     let Some(on) = hosts(Engine::Terraform, 5) else { return };
     let (lab, mut env) =
         (on.lab(), NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2), ("w3", 3)]));
-    env.pool["kubelet"]["config"]["failCgroupV1"] = false.into();
+    env.use_version(PREVIOUS);
     lab.ssh(3, "echo '/swap file 1 0 -2' >>/run/swaps");
     env.apply_fails("w3 cannot be a node: swap is enabled");
     lab.ssh(3, "echo Filename >/run/swaps");
     env.example().apply_until_clean();
     imports(&mut env);
 
-    env.pool["version"] = NEXT.into();
-    env.apply_fails("kubelet 1.35.4 is not compatible with control plane version 1.34.4");
-    on.control_plane.offer(NEXT);
-    on.control_plane.offer_of("node", NEXT);
-    env.example.variables.insert("kubernetes_version", NEXT.to_owned());
-    env.pool["image_archives"] = archives(NEXT);
+    env.pool["version"] = VERSION.into();
+    env.apply_fails("kubelet 1.37.3 is not compatible with control plane version 1.36.3");
+    env.use_version(VERSION);
     env.use_runtime_releases();
     env.serves_during(0, |example| {
         let running = during_command(
@@ -92,7 +89,7 @@ fn upgrades_and_replaces_nodes() {
         assert!(!running.end_within(LIMIT).status.success());
         example.apply_until_clean();
     });
-    assert_eq!(env.kubectl("get nodes").matches(NEXT).count(), 4);
+    assert_eq!(env.kubectl("get nodes").matches(VERSION).count(), 4);
     lab.ssh(1, "pgrep -f '^/usr/local/lib/ha/containerd/'");
 
     let dead = env.kubectl("get pods -l app=hello -o jsonpath={.items[0].spec.nodeName}");

@@ -68,6 +68,14 @@ impl<'a> NodesEnv<'a> {
         &self.example
     }
 
+    /// Selects a version of Kubernetes, and offers its binaries and images.
+    fn use_version(&mut self, version: &str) {
+        self.on.control_plane.offer(version);
+        self.on.control_plane.offer_of("node", version);
+        self.example.variables.insert("kubernetes_version", version.to_owned());
+        self.pool["image_archives"] = archives(version);
+    }
+
     /// Offers the releases of containerd, runc and the CNI plugins, and selects them for the pool.
     fn use_runtime_releases(&mut self) {
         self.on.control_plane.offer_output_of("lab-runtime", &[]);

@@ -133,6 +133,7 @@ func create(client *rest.RESTClient, path, name, fields string) {
 // write patches one object of each kind in turn. A write begins on time even if earlier ones hang.
 func write(client *rest.RESTClient, number int, meter *meter, progress func()) {
 	name := fmt.Sprint("writer-", number)
+	ledgers := make([]ledger, len(kinds))
 	for _, kind := range kinds {
 		create(client, kind.path, name, kind.fields)
 	}
@@ -140,11 +141,14 @@ func write(client *rest.RESTClient, number int, meter *meter, progress func()) {
 	turn := number
 	for now := range time.Tick(writeInterval) {
 		turn++
-		patch := fmt.Sprintf(`{"metadata":{"annotations":{"written":"%d"}}}`, now.UnixNano())
-		request := client.Patch(types.MergePatchType).AbsPath(kinds[turn%len(kinds)].path, name).Body([]byte(patch))
+		patch, acknowledge := ledgers[turn%len(kinds)].begin(now)
+		request := client.Patch(types.MergePatchType).AbsPath(kinds[turn%len(kinds)].path, name).Body(patch)
 		end := meter.beginWrite()
 		go func() {
-			_, err := send(request, writeLimit)
+			object, err := send(request, writeLimit)
+			if err == nil {
+				meter.countLost(acknowledge(object))
+			}
 			if end(err); err == nil {
 				progress()
 			}

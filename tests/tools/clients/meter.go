@@ -9,6 +9,8 @@ import (
 type lap struct {
 	Writes int `json:"writes"`
 	Failed int `json:"failed"`
+	// The number of acknowledged writes that were found missing.
+	Lost int `json:"lost"`
 	// The time from the beginning of the lap to the beginning of the last write that failed.
 	LastFailure float64 `json:"last_failure"`
 	LastError   string  `json:"last_error"`
@@ -28,6 +30,8 @@ type meter struct {
 	mutex   sync.Mutex
 	current *lap
 	clients []*client
+	// The lost writes that no lap has reported yet, including those found between two laps.
+	lost int
 }
 
 func newMeter() *meter {
@@ -76,6 +80,12 @@ func (m *meter) beginWrite() func(error) {
 	}
 }
 
+func (m *meter) countLost(writes int) {
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
+	m.lost += writes
+}
+
 // awaitProgress returns once every client has made progress.
 func (m *meter) awaitProgress() {
 	poll(func() bool {
@@ -102,6 +112,6 @@ func (m *meter) lap() *lap {
 	ended.pending.Wait()
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
-	m.current = newLap()
+	m.current, ended.Lost, m.lost = newLap(), m.lost, 0
 	return ended
 }

@@ -28,7 +28,9 @@ use tonic::{Code, Request, Response, Status};
 use super::{AlarmMember, AlarmType, Members, StatusResponse};
 use crate::tls::backend;
 
-pub use etcd_client::proto::PbResponseHeader as ResponseHeader;
+pub use etcd_client::proto::{
+    PbDowngradeInfo as DowngradeInfo, PbResponseHeader as ResponseHeader,
+};
 
 /// A request to the fake member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +57,8 @@ pub enum Question {
     Disarm(u64, AlarmType),
     /// Compact the history up to a revision.
     Compact(i64),
+    /// Start a downgrade to this version, or cancel it if the version is empty.
+    Downgrade(String),
     /// Defragment the database.
     Defragment,
     /// Append a no-op entry to the log.
@@ -377,8 +381,8 @@ impl<P: Player> PbMaintenanceService for Calls<P> {
 
     async fn downgrade(
         &self,
-        _: Request<PbDowngradeRequest>,
+        request: Request<PbDowngradeRequest>,
     ) -> Result<Response<PbDowngradeResponse>, Status> {
-        never()
+        self.done(Question::Downgrade(request.into_inner().version)).await
     }
 }

@@ -20,7 +20,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use etcd_client::{
-    AlarmAction, AlarmOptions, Client, GetOptions, MemberAddOptions, SortOrder, SortTarget,
+    AlarmAction, AlarmOptions, Client, DowngradeOptions, GetOptions, MemberAddOptions, SortOrder,
+    SortTarget,
 };
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -218,6 +219,17 @@ impl Api {
     /// The call fails or times out.
     pub async fn move_leader(&self, target: u64) -> Result<(), CallError> {
         ask("transfer leadership", self.0.maintenance_client().move_leader(target)).await.map(drop)
+    }
+
+    /// Starts a downgrade of the cluster to 3.`minor`. With `None`, cancels the downgrade that is in progress.
+    ///
+    /// # Errors
+    /// The call fails or times out, or the cluster does not have the minor version after `minor`.
+    pub async fn downgrade(&self, minor: Option<u16>) -> Result<(), CallError> {
+        let enable = |minor| DowngradeOptions::Enable(format!("3.{minor}"));
+        let mut client = self.0.maintenance_client();
+        let asked = client.downgrade(minor.map_or(DowngradeOptions::Cancel, enable));
+        ask("change the version of the cluster", asked).await.map(drop)
     }
 
     /// Returns the active alarms of all members.

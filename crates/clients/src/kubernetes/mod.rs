@@ -153,6 +153,19 @@ impl Api {
         Ok(info.git_version.trim_start_matches('v').to_owned())
     }
 
+    /// Returns the samples of one of the server's metrics, each as a line of the Prometheus text format.
+    ///
+    /// # Errors
+    /// The request fails or is rejected.
+    pub async fn metric(&self, name: &str) -> Result<Vec<String>, CallError> {
+        let answer = self.send(Method::GET, "/metrics", None).await?;
+        if answer.status != StatusCode::OK {
+            return Err(answer.into_error("read the API server's metrics".to_owned()));
+        }
+        let text = String::from_utf8_lossy(&answer.text);
+        Ok(text.lines().filter(|it| it.starts_with(name)).map(str::to_owned).collect())
+    }
+
     /// Returns true if the binding exists. A 403 response counts as absent, because it shows that the binding does not apply to this
     /// client.
     ///

@@ -123,6 +123,8 @@ pub fn leaving<'a>(files: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> 
 /// A snapshot is doubtful if it was taken under a CORRUPT alarm, or is dated after the time that [`super::trusted_until`] returns.
 /// Doubtful snapshots never displace the others. The retention applies to them separately, and they go once they are older than every
 /// other snapshot that is kept.
+///
+/// The snapshot from before the latest upgrade of each control plane is always kept.
 pub fn surplus<'a>(
     retention: &Retention,
     schedule: &Schedule,
@@ -149,6 +151,15 @@ pub fn surplus<'a>(
     let kept = trusted.iter().filter(|it| it.manifest.is_ok() && !names.contains(&*it.name));
     let oldest = kept.map(|it| stored(it).at).min().unwrap_or(UnixSeconds::MIN);
     names.extend(doubtful.iter().filter(|it| stored(it).at < oldest).map(|it| &*it.name));
+    let mut manifests: Vec<_> =
+        all.iter().filter_map(|it| Some((&it.name, it.manifest.as_ref().ok()?))).collect();
+    manifests.sort_by_key(|it| it.1.covers());
+    let upgrades = manifests
+        .iter()
+        .filter_map(|(name, it)| Some((&it.before_upgrade.as_ref()?.control_plane, *name)));
+    for latest in upgrades.collect::<BTreeMap<_, _>>().into_values() {
+        names.remove(latest.as_str());
+    }
     all.iter().filter(move |it| names.contains(&*it.name))
 }
 
@@ -160,7 +171,7 @@ pub fn time_in(name: &str) -> Option<UnixSeconds> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::stamp;
+    use crate::backup::{Upgrade, stamp};
 
     const DIGEST: &str = "0123456789abcdef0123";
 
@@ -200,6 +211,20 @@ mod tests {
     fn keeps_snapshots_from_before_alarm() {
         assert_eq!(expired_days(&[11, 12, 13, -14, -15, -16, -17], 13, 17), [-14]);
         assert_eq!(expired_days(&[13, -16, -17, 18, 19, 20], 19, 20), [13, -16, -17]);
+    }
+
+    #[test]
+    fn keeps_snapshot_from_before_latest_upgrade() {
+        let found = |taken: i64| {
+            let upgrade = Upgrade { control_plane: "prod".to_owned(), from_minor: 36 };
+            let before_upgrade = [1, 3].contains(&taken).then_some(upgrade);
+            let manifest = Ok(Manifest { taken, before_upgrade, ..Manifest::empty() });
+            Found { name: taken.to_string(), files: BTreeMap::new(), resource: None, manifest }
+        };
+        let all = [3, 1, 2, 4, 5, 6, 7].map(found);
+        let schedule = Schedule::new("0 0 * * *", "UTC").unwrap();
+        let gone = surplus(&Retention::default(), &schedule, &all, 7);
+        assert_eq!(gone.map(|it| it.name.as_str()).collect::<Vec<_>>(), ["1", "2", "4"]);
     }
 
     #[test]

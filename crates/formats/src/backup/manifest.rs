@@ -96,6 +96,18 @@ pub struct Manifest {
     /// True if the cluster had a CORRUPT alarm, so that the member's data may have been wrong.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub corrupt_alarm: bool,
+    /// The upgrade of Kubernetes before which the snapshot was taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before_upgrade: Option<Upgrade>,
+}
+
+/// An upgrade of a control plane to the next minor version of Kubernetes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upgrade {
+    /// Name of the control plane.
+    pub control_plane: String,
+    /// The minor version before the upgrade, such as 36 for 1.36. No later one has written to the snapshot.
+    pub from_minor: u16,
 }
 
 /// The result of etcd's `HashKV` call, which `etcdctl endpoint hashkv` prints.
@@ -150,6 +162,7 @@ impl Manifest {
             recipients: Vec::new(),
             key_value_hash: None,
             corrupt_alarm: false,
+            before_upgrade: None,
         }
     }
 

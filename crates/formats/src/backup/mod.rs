@@ -24,7 +24,9 @@ pub use self::clock::{is_future, trusted_until};
 pub use self::disk::{MissingDisk, disk_record};
 pub use self::drill::{Listed, drill_candidate, drill_due};
 pub use self::listing::{Found, Selection, leaving, object, own, surplus, time_in, together};
-pub use self::manifest::{Compression, KeyValueHash, MAX_MANIFEST, Manifest, ManifestError};
+pub use self::manifest::{
+    Compression, KeyValueHash, MAX_MANIFEST, Manifest, ManifestError, Upgrade,
+};
 pub use self::metrics::{metrics, metrics_path};
 pub use self::retention::{Retention, StoredSnapshot, forget};
 pub use self::schedule::{Schedule, ScheduleError, UnixSeconds, stamp, unstamp};

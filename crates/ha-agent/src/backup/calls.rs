@@ -6,13 +6,13 @@ use agent_api::{
     BackUpReply, BackUpRequest, Backup, ForgetBackupsReply, ForgetBackupsRequest, ListBackupsReply,
     ListBackupsRequest, ObjectStore,
 };
-use formats::backup::{Bucket, Found, Keys, Manifest, Selection, Settings};
+use formats::backup::{Bucket, Found, Keys, Manifest, Selection, Settings, Upgrade};
 
 use super::drill;
 use super::report::Reporter;
 use super::snapshot_dir::{SnapshotDir, find_disk};
 use super::store::Store;
-use super::take::take;
+use super::take::{keep, request};
 use super::upload::deliver;
 use crate::error::{AgentError, chain};
 use crate::files::observe;
@@ -33,6 +33,10 @@ pub(crate) async fn back_up(
     let path = HostPath::parse(&request.settings)?;
     let journaled = JournaledChange::new(format!("take a snapshot with {path}"), &request);
     let (at, with_drill) = (Arc::clone(host), request.drill);
+    let upgrade = (!request.upgraded.is_empty()).then(|| Upgrade {
+        control_plane: request.upgraded.clone(),
+        from_minor: request.upgraded_from.try_into().unwrap_or(u16::MAX),
+    });
     let work = async move {
         let from = path.clone();
         let read = move |agent: &Host| {
@@ -42,7 +46,7 @@ pub(crate) async fn back_up(
         let (settings, schedule) = at.blocking(read).await?;
         let reporter = Reporter { root: &at.root, settings: &settings, schedule: &schedule };
         let manifest = tokio::select! {
-            taken = Box::pin(take_now(reporter, with_drill)) => taken?,
+            taken = Box::pin(take_now(reporter, with_drill, upgrade)) => taken?,
             () = ended(Some(at.life.ending())) => {
                 let why = "the snapshot was aborted because the agent is shutting down; if it was complete, it stays on its host";
                 return Err(AgentError::Refused(why.to_owned()));
@@ -55,16 +59,23 @@ pub(crate) async fn back_up(
 }
 
 /// Takes an unscheduled snapshot, and records the result.
-async fn take_now(reporter: Reporter<'_>, with_drill: bool) -> Result<Manifest, AgentError> {
+async fn take_now(
+    reporter: Reporter<'_>,
+    with_drill: bool,
+    upgrade: Option<Upgrade>,
+) -> Result<Manifest, AgentError> {
     let Reporter { root, settings, schedule } = reporter;
     if with_drill {
         return Box::pin(drill::requested(reporter)).await;
     }
     let began = clock::now();
-    let stored = match take(root, settings, schedule, None).await {
-        Ok(taken) => deliver(root, settings, schedule, taken).await,
-        Err(error) => Err(error),
+    let stored = async {
+        let mut received = Box::pin(request(root, settings, None, None)).await?;
+        received.manifest.before_upgrade = upgrade;
+        let taken = Box::pin(keep(root, settings, schedule, received)).await?;
+        deliver(root, settings, schedule, taken).await
     };
+    let stored = stored.await;
     match &stored {
         Ok(manifest) => reporter.snapshot_stored(manifest, began).await,
         Err(error) => reporter.snapshot_failed(&chain(error)).await,

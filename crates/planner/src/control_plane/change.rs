@@ -1,4 +1,5 @@
-//! Rolling updates of versions and settings: one node at a time, its API server first, and the leaders last.
+//! Rolling updates of versions and settings: one node at a time, and the leaders last. The API server of a node goes forward
+//! first, and back last.
 
 use super::arguments::Component;
 use super::next::PhaseResult;
@@ -53,13 +54,13 @@ fn refuse(view: &View, candidates: &[(&Name, &Facts)]) -> Option<Refusal> {
     let to = view.desired.version;
     let parts = candidates.iter().flat_map(|(_, it)| &it.parts);
     let mut running = parts.filter_map(|it| it.running);
-    let error = running.find_map(|it| it.version.check_upgrade(to).err());
+    let error = running.find_map(|it| it.version.check_change(to).err());
     if error.is_some() {
         return error.map(Refusal::Version);
     }
     // An unreachable node must not end up two minor versions behind the others.
     let is_far = |node: &&super::view::NodeView| {
-        node.facts.is_none() && node.last.is_some_and(|it| it.version.check_upgrade(to).is_err())
+        node.facts.is_none() && node.last.is_some_and(|it| it.version.check_change(to).is_err())
     };
     let far: Vec<_> = view.node_views.iter().filter(is_far).map(|it| it.name.clone()).collect();
     (!far.is_empty()).then_some(Refusal::Unreachable(far))
@@ -68,7 +69,9 @@ fn refuse(view: &View, candidates: &[(&Name, &Facts)]) -> Option<Refusal> {
 /// Returns the sort key of a node: partly updated nodes come first, and leaders last. A node that moves to another address comes even
 /// later, because the load balancers lose it.
 fn order(view: &View, (name, facts): &(&Name, &Facts)) -> (bool, bool, [bool; 2]) {
-    let is_begun = !facts.is_server_outdated(view.desired, name) && facts.previous.is_some();
+    let is_half_back = facts.newer_than(view.desired.version) == [Component::ApiServer];
+    let is_begun =
+        (!facts.is_server_outdated(view.desired, name) || is_half_back) && facts.previous.is_some();
     (!is_begun, moves(view, name, facts), CONTROLLERS.map(|it| view.is_leader(name, it)))
 }
 
@@ -92,7 +95,9 @@ fn roll(view: &View, mut candidates: Vec<(&Name, &Facts)>) -> PhaseResult {
 /// list of etcd members.
 fn components(view: &View, name: &Name, facts: &Facts) -> Option<Vec<Component>> {
     if facts.is_server_outdated(view.desired, name) && !bars_restart(view, name, facts) {
-        return Some(vec![Component::ApiServer]);
+        let mut newer = facts.newer_than(view.desired.version);
+        newer.retain(|it| *it != Component::ApiServer);
+        return Some(if newer.is_empty() { vec![Component::ApiServer] } else { newer });
     }
     let outdated = facts.which(|it| it.runs_other(view.desired.version));
     (!outdated.is_empty() && !outdated.contains(&Component::ApiServer)).then_some(outdated)

@@ -104,6 +104,8 @@ pub struct Spec {
     pub name: ClusterName,
     /// The Kubernetes version for all nodes.
     pub version: Version,
+    /// The minor version that all components emulate.
+    pub emulated: Option<u16>,
     /// The address at which clients reach the API.
     pub endpoint: Endpoint,
     pub etcd: Etcd,
@@ -186,9 +188,8 @@ impl Desired {
     /// Validates a spec. Returns all problems, each with the attribute that is at fault.
     pub fn new(spec: Spec) -> Result<Self, Vec<Refusal>> {
         let mut errors = Vec::new();
-        if let Err(error) = spec.version.check_known() {
-            errors.push(Refusal::Version(error));
-        }
+        let version = spec.version.check_known().err().or_else(|| super::emulation::error(&spec));
+        errors.extend(version.map(Refusal::Version));
         if spec.port == 0 {
             errors.push(Refusal::Port);
         }

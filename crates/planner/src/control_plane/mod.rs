@@ -5,8 +5,8 @@
 //! component restarts with them.
 //!
 //! [`next`] returns the next step towards the spec, and [`leave`] the next step of a destroy. Each phase of `next` is a module. They are
-//! tried in this order: `create` (creation has never finished), `recover` (no host has the keys any more), `rescue`, `grow`, `shrink`,
-//! `change`, and `renew` with `bundle` and `rotation`. [`predict`] simulates a step for the Terraform plan, and [`describe_steps`] words
+//! tried in this order: `create` (creation has never finished), `recover` (no host has the keys any more), `minors`, `rescue`, `grow`,
+//! `shrink`, `change`, and `renew` with `bundle` and `rotation`. [`predict`] simulates a step for the Terraform plan, and [`describe_steps`] words
 //! the plan's steps. When `next` is done, [`postponed`] returns the work that is left for the next apply.
 //!
 //! # Contract for the observer
@@ -42,7 +42,8 @@
 //! | `BindAdmins` | The administrators' group is bound to `cluster-admin`, and [`KUBELET_CLIENT`] to its role. The step uses a certificate that is valid for a few minutes and exists only in memory. |
 //! | `Start` | Stopped components are started with the files on disk. |
 //! | `Restart` | The hanging process is stopped, with SIGKILL if necessary, and started again. |
-//! | `Reconfigure` | The settings have passed a dry run. The old files are kept and recorded for a rollback, unless earlier ones are still kept. Then files and binaries are written and the components are restarted. The step does not wait for readiness. |
+//! | `Reconfigure` | The settings have passed a dry run. The old files are kept and recorded for a rollback, unless earlier ones are still kept, or they are newer than the data. Then files and binaries are written and the components are restarted. The step does not wait for readiness. |
+//! | `RecordMinor` | If `from` is set, each backup of etcd has taken a snapshot first. The journals have the minor version. |
 //! | `Confirm` | Credentials of webhooks that are no longer used are removed. Then the previous version is removed from the journal. |
 //! | `Rollback` | The run remembers the node as failed, with the cause from the log. Then the kept files replace the new ones, and all three components are restarted. |
 //! | `Decommission` | Stops the components, the API server last. Removes units and files, wipes the keys, and removes the record last. |
@@ -70,6 +71,7 @@ mod desired;
 mod destroy;
 mod documents;
 mod dry_run;
+mod emulation;
 mod encryption_file;
 mod files;
 mod flags;
@@ -77,6 +79,7 @@ mod grow;
 mod keyring;
 mod layout;
 mod members;
+mod minors;
 mod next;
 #[cfg(test)]
 mod notation;
@@ -86,6 +89,7 @@ mod options;
 mod predict;
 mod proxy;
 mod ranges;
+pub mod readiness;
 mod recover;
 mod redundancy;
 mod refusal;
@@ -129,6 +133,7 @@ pub use self::documents::{
     check_kubeconfig, check_plugin_configuration, unknown_in_kubeconfig, unknown_in_plugin,
 };
 pub use self::dry_run::{LOADED, Scratch, Verdict, dry_run_flags, verdict};
+pub use self::emulation::{acting_minor, parse_minor};
 pub use self::encryption_file::EncryptionFile;
 pub use self::files::{ConfigFile, EncryptionKey, files};
 pub(crate) use self::flags::DEFAULT_PLUGINS;
@@ -136,6 +141,7 @@ pub use self::flags::{SIGNER_FILES, flags};
 pub use self::keyring::{AccountKey, Keyring, Kms, NamedKey};
 pub use self::layout::{API_SERVER_LEAVES, Layout, PROXY_SETTINGS};
 pub use self::members::{etcd_servers, is_sufficient};
+pub use self::minors::{Minors, check_minor_change};
 pub use self::next::next;
 pub use self::observed::{
     Data, Facts, FailureCause, KeysId, Leader, Leaders, Node, Observed, Part, Settings,

@@ -7,7 +7,7 @@ use super::observed::{Facts, KeysId, Node, Observed};
 use super::refusal::Refusal;
 use super::steps::Step;
 use super::view::{View, others};
-use super::{change, create, grow, recover, redundancy, renew, rescue, shrink};
+use super::{change, create, grow, minors, recover, redundancy, renew, rescue, shrink};
 use crate::Next;
 use crate::host::{MachineId, Owner};
 use crate::name::Name;
@@ -25,6 +25,7 @@ pub(super) type PhaseResult = Option<Next<Step, Refusal>>;
 /// - The planner takes down at most one API server at a time, and stops no component while a leader lease is vacant.
 /// - The versions of any two nodes differ by at most one minor version. A controller manager or scheduler is never newer than the API
 ///   server on its node.
+/// - No API server is given a lower minor version to act as than one that has written to etcd, except by a rollback.
 /// - An encryption configuration is never replaced while any node's configuration has keys that the provider does not manage.
 /// - Keys are generated only after all hosts were inspected. Existing data in etcd is used only if it belongs to this control plane.
 /// - A control plane that matches the spec is not touched.
@@ -44,7 +45,8 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     }
     // If too few nodes remain, update them first: the departing nodes serve while they restart.
     let updates_first = || desired.nodes.len() == 1 || redundancy::needs_leaving_nodes(&view);
-    refuse(&view)
+    let next = refuse(&view)
+        .or_else(|| minors::next(&view))
         .or_else(|| rescue::next(&view))
         .or_else(|| rescue::administrators(&view))
         .or_else(|| grow::next(&view))
@@ -52,7 +54,11 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
         .or_else(|| shrink::next(&view, |it| redundancy::bars_stop(&view, it)))
         .or_else(|| change::next(&view))
         .or_else(|| renew::next(&view))
-        .unwrap_or(Next::Done)
+        .unwrap_or(Next::Done);
+    match &next {
+        Next::Act(step) => minors::protect(&view, step).unwrap_or(next),
+        _ => next,
+    }
 }
 
 /// Returns true if the creation has finished, according to the state or to any reachable host.

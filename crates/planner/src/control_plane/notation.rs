@@ -31,6 +31,8 @@ struct Machine {
     is_reachable: bool,
     leads: bool,
     has_failed: bool,
+    /// The minor version that the API server emulates.
+    emulated: Option<u16>,
 }
 
 impl Machine {
@@ -116,6 +118,15 @@ const MACHINE: &Words<Machine> = &[
     }),
     ("no units", |it| it.facts.parts = [Part::ABSENT; 3]),
     ("rolled back in this run", |it| it.has_failed = true),
+    // Minor versions.
+    ("emulating 1.34", |it| it.emulated = Some(34)),
+    ("data of 1.34", |it| it.facts.minors.recorded = Some(34)),
+    ("data of 1.35", |it| it.facts.minors.recorded = Some(35)),
+    ("all stopped", |it| {
+        for component in Component::ALL {
+            it.set_unit(*component, Unit::Stopped);
+        }
+    }),
     // Settings.
     ("other settings of its API server", |host| {
         host.settings(&Component::ALL[..1], |it| it.is_current = false);
@@ -199,6 +210,7 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
             is_reachable: true,
             leads: false,
             has_failed: false,
+            emulated: None,
         };
         apply(words, MACHINE, &mut it, |host, version| {
             let Ok(version) = version.parse() else { return false };
@@ -210,7 +222,9 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
             leader = Leader::Node(key.clone());
         }
         failed.extend(it.has_failed.then(|| (key.clone(), None)));
-        let last = it.facts.parts[0].on_disk;
+        let Part { on_disk: last, running, .. } = it.facts.parts[0];
+        let minor = |settings: Settings| it.emulated.unwrap_or(settings.version.minor);
+        (it.facts.minors.on_disk, it.facts.minors.running) = (last.map(minor), running.map(minor));
         let node = if it.is_reachable {
             Node::Seen(Box::new(it.facts))
         } else {
@@ -269,6 +283,7 @@ impl Case for KubernetesCase {
                 Some(("Kubernetes", it)) => {
                     spec.version = it.parse().map_err(|_| item.to_owned())?;
                 }
+                Some(("emulating", it)) => spec.emulated = parse_minor(it),
                 Some(("members", it)) => spec.etcd.endpoints = members(it),
                 Some(("encryption", "key 2")) => spec.rotations.encryption_key = 2,
                 Some(("etcd", "proxy")) => spec.route = Route::Proxy,
@@ -283,7 +298,7 @@ impl Case for KubernetesCase {
                 None if item == "purged" => spec.on_destroy = OnDestroy::Purge,
                 _ => {
                     return Err(format!(
-                        "{item:?} is none of Kubernetes, members, encryption key 2, etcd proxy, lost, recipients, protected, destroyed, purged"
+                        "{item:?} is none of Kubernetes, emulating, members, encryption key 2, etcd proxy, lost, recipients, protected, destroyed, purged"
                     ));
                 }
             }

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::arguments::Component;
+use super::minors::Minors;
 use super::proxy::ProxyState;
 use super::rotation::Rotation;
 use super::text::EtcdEndpoint;
@@ -79,6 +80,8 @@ pub struct Facts {
     pub installed: BTreeSet<Version>,
     /// The components, in the order of [`Component::ALL`].
     pub parts: [Part; 3],
+    /// The minor versions as which the API server acts and has acted.
+    pub minors: Minors,
     /// The etcd members that the running API server was started with. `None` if it has the desired members, uses the proxy, or does
     /// not run.
     pub etcd_servers: Option<Vec<EtcdEndpoint>>,
@@ -229,6 +232,7 @@ impl Facts {
             is_begun: false,
             installed: BTreeSet::new(),
             parts: [Part::ABSENT; 3],
+            minors: Minors::default(),
             etcd_servers: None,
             proxy: ProxyState::Absent,
             socket: None,
@@ -275,6 +279,11 @@ impl Facts {
     /// Returns true if all three components are ready.
     pub fn is_whole(&self) -> bool {
         self.parts.iter().all(|it| it.unit == Unit::Running)
+    }
+
+    /// Returns the components that run a later version than this one, or would start with one.
+    pub fn newer_than(&self, version: Version) -> Vec<Component> {
+        self.which(|part| part.running.iter().chain(&part.on_disk).any(|it| version < it.version))
     }
 
     /// Returns the components whose state satisfies the predicate.

@@ -55,18 +55,26 @@ impl OptionKind {
 
     /// Returns all options of this kind in a minor version.
     fn names(self, minor: u16) -> BTreeSet<&'static str> {
-        let mut names = BTreeSet::new();
-        for section in self.sections() {
-            let versions = versions(section).filter(|(version, _)| version.minor <= minor);
-            for word in versions.flat_map(|(_, words)| words) {
-                match word.strip_prefix('-') {
-                    Some(gone) => drop(names.remove(gone)),
-                    None => drop(names.insert(word)),
-                }
-            }
-        }
-        names
+        self.sections().into_iter().flat_map(|it| names(it, minor)).collect()
     }
+}
+
+/// Returns the entries that a section of the table has for a minor version.
+fn names(section: &str, minor: u16) -> BTreeSet<&'static str> {
+    let mut names = BTreeSet::new();
+    let versions = versions(section).filter(|(version, _)| version.minor <= minor);
+    for word in versions.flat_map(|(_, words)| words) {
+        match word.strip_prefix('-') {
+            Some(gone) => drop(names.remove(gone)),
+            None => drop(names.insert(word)),
+        }
+    }
+    names
+}
+
+/// Returns true if a feature gate is in its alpha stage in this minor version.
+pub(super) fn is_alpha_gate(gate: &str, minor: u16) -> bool {
+    names("alpha feature gates", minor).contains(gate)
 }
 
 impl fmt::Display for OptionKind {

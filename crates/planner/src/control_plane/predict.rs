@@ -2,6 +2,7 @@
 
 use super::arguments::Component;
 use super::desired::Desired;
+use super::minors::Minors;
 use super::next::all_hosts;
 use super::observed::{
     Data, Facts, KeysId, Leader, Leaders, Node, Observed, Part, Settings, StoredBundle,
@@ -39,7 +40,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
             it.installed.insert(*version);
         }),
         Step::Prepare { hosts, version } => on(observed, hosts, |facts| {
-            put(facts, Component::ALL, *version);
+            put(desired, facts, Component::ALL, *version);
             let absent = facts.parts.iter_mut().filter(|it| it.unit == Unit::Absent);
             absent.for_each(|it| it.unit = Unit::Stopped);
         }),
@@ -60,10 +61,14 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         Step::Reconfigure { host, components, version } => {
             on(observed, std::slice::from_ref(host), |facts| {
                 let before = facts.part(Component::ApiServer).on_disk.map(|it| it.version);
-                facts.previous = facts.previous.or(before);
-                put(facts, components, *version);
+                facts.previous =
+                    facts.previous.or(before.filter(|_| !facts.minors.is_ahead_of_data()));
+                put(desired, facts, components, *version);
                 run(facts, components);
             });
+        }
+        Step::RecordMinor { hosts, minor, .. } => {
+            on(observed, hosts, |it| it.minors.recorded = Some(*minor));
         }
         Step::Confirm { hosts, .. } => on(observed, hosts, |it| it.previous = None),
         Step::Rollback { host, version } => {
@@ -73,13 +78,14 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
                 for part in &mut it.parts {
                     part.on_disk = Some(settings);
                 }
+                it.minors.on_disk = it.minors.on_disk.min(Some(version.minor));
                 it.previous = None;
                 run(it, Component::ALL);
             });
         }
         Step::Decommission { host, .. } => former(observed, std::slice::from_ref(host)),
         Step::Rewrite { hosts } => {
-            on(observed, hosts, |it| put(it, Component::ALL, desired.version));
+            on(observed, hosts, |it| put(desired, it, Component::ALL, desired.version));
         }
         Step::StoreBundle { from, hosts } => {
             let from = from.as_ref().and_then(|it| observed.nodes.get(it)?.seen());
@@ -125,17 +131,20 @@ fn clean(facts: &mut Facts) {
     facts.rotation = Rotation::default();
     facts.is_begun = false;
     facts.previous = None;
-    facts.parts = [Part::ABSENT; 3];
+    (facts.parts, facts.minors) = ([Part::ABSENT; 3], Minors::default());
     facts.proxy = ProxyState::Absent;
     (facts.etcd_servers, facts.socket) = (None, None);
     facts.certificates = Certificates::Missing;
     facts.bundle = StoredBundle::Absent;
 }
 
-fn put(facts: &mut Facts, components: &[Component], version: Version) {
+fn put(desired: &Desired, facts: &mut Facts, components: &[Component], version: Version) {
     if components.contains(&Component::ApiServer) && std::mem::take(&mut facts.stores_plaintext) {
         let running = &mut facts.part_mut(Component::ApiServer).running;
         *running = running.map(|it| Settings { is_current: false, ..it });
+    }
+    if components.contains(&Component::ApiServer) {
+        facts.minors.on_disk = Some(desired.minor_of(version));
     }
     for component in components {
         facts.part_mut(*component).on_disk = Some(Settings { version, is_current: true });
@@ -145,6 +154,7 @@ fn put(facts: &mut Facts, components: &[Component], version: Version) {
 fn run(facts: &mut Facts, components: &[Component]) {
     if components.contains(&Component::ApiServer) {
         (facts.etcd_servers, facts.socket) = (None, None);
+        facts.minors.running = facts.minors.on_disk;
     }
     for component in components {
         let part = facts.part_mut(*component);
@@ -172,6 +182,7 @@ fn rotate(facts: &mut Facts, phase: Phase, desired: &Desired) {
 
 fn begin(facts: &mut Facts) {
     facts.is_begun = true;
+    facts.minors.recorded = facts.minors.recorded.max(facts.minors.on_disk);
     run(facts, &[Component::ApiServer]);
 }
 

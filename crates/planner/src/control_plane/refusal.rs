@@ -267,6 +267,9 @@ impl Refusal {
             | Self::OtherFamily { name, .. } => Subject::Address(name.clone()),
             Self::Port => Subject::Port,
             Self::NoEtcd => Subject::Etcd,
+            Self::Version(VersionError::Emulated { .. } | VersionError::EmulatedTwice(_)) => {
+                Subject::Attribute("emulated_version")
+            }
             Self::Version(_) => Subject::Version,
             Self::Families(subject)
             | Self::Size { subject, .. }

@@ -17,8 +17,16 @@ impl Refusal {
             Self::NoEtcd => "No etcd endpoints",
             Self::Version(VersionError::Malformed) => "Invalid Kubernetes version",
             Self::Version(VersionError::Unknown(_)) => "Unsupported Kubernetes version",
-            Self::Version(VersionError::Lower { .. }) => "Kubernetes cannot be downgraded",
-            Self::Version(VersionError::SkipsMinor { .. }) => {
+            Self::Version(VersionError::Lower { .. }) => {
+                "The downgrade skips a Kubernetes minor version"
+            }
+            Self::Version(VersionError::Emulated { .. } | VersionError::EmulatedTwice(_)) => {
+                "Invalid emulated version"
+            }
+            Self::Version(VersionError::Irreversible { .. }) => {
+                "Only a restore leads back to that Kubernetes version"
+            }
+            Self::Version(VersionError::SkipsMinor { .. } | VersionError::SkipsEmulated { .. }) => {
                 "The upgrade skips a Kubernetes minor version"
             }
             Self::Families(_) => "Wrong number of address ranges",

@@ -114,27 +114,34 @@ fn repair(view: &View, name: &Name, facts: &Facts, component: Component) -> Phas
     if part.is_on_disk(version) && !part.runs_other(version) {
         return None;
     }
+    // A controller must not stop emulating the old version before its API server does.
+    let is_early = facts.minors.running.is_some_and(|it| it < view.desired.minor_of(version));
+    if component != Component::ApiServer && is_early && part.on_disk.is_some() {
+        return None;
+    }
+    // Controllers must not be newer than their API server, so they go back with it.
+    let mut components = facts.newer_than(version);
+    components.retain(|it| component == Component::ApiServer && *it != component);
+    components.push(component);
     let step = if facts.installed.contains(&version) {
-        Step::Reconfigure { host: host(), components: vec![component], version }
+        Step::Reconfigure { host: host(), components, version }
     } else {
         Step::InstallRelease { hosts: vec![host()], version }
     };
     Some(Next::Act(step))
 }
 
-/// Returns the version for a repaired component. A repair may install a newer patch but never a newer minor version, which needs a
-/// rolling upgrade. Controllers follow the API server of their node.
+/// Returns the version for a repaired component. A repair may install any desired version except a newer minor version, which needs a
+/// rolling upgrade. Controllers get no later version than the API server of their node.
 fn repair_version(view: &View, facts: &Facts, component: Component) -> Version {
-    let server = facts.part(Component::ApiServer);
+    let (server, wanted) = (facts.part(Component::ApiServer), view.desired.version);
     if component != Component::ApiServer
         && let Some(running) = server.running
     {
-        return running.version;
+        return running.version.min(wanted);
     }
-    let wanted = view.desired.version;
     let others = facts.parts.iter().filter_map(|it| it.on_disk).map(|it| it.version).min();
     let own = facts.part(component).on_disk.map(|it| it.version).or(others);
     let own = own.unwrap_or_else(|| view.joining_version());
-    let is_later_patch = own.minor == wanted.minor && own < wanted;
-    if is_later_patch { wanted } else { own }
+    if wanted.minor <= own.minor { wanted } else { own }
 }

@@ -14,6 +14,7 @@ use super::predict::predict;
 use super::rotation::{KmsUse, Rotation};
 use super::steps::Step;
 use super::unit::service;
+use super::version::Version;
 use crate::Step as _;
 use crate::name::{List, Name};
 
@@ -28,6 +29,7 @@ type CopySetting = fn(&mut Spec, &Spec);
 const SETTINGS: &[(&str, CopySetting)] = &[
     ("the node's address changed", |to, from| to.nodes.clone_from(&from.nodes)),
     ("etcd data was replaced", |to, from| to.etcd.generation = from.etcd.generation),
+    ("`emulated_version` changed", |to, from| to.emulated = from.emulated),
     ("`service_cidrs` changed", |to, from| to.service_cidrs.clone_from(&from.service_cidrs)),
     ("`pod_cidrs` changed", |to, from| to.pod_cidrs.clone_from(&from.pod_cidrs)),
     ("service account issuers changed", |to, from| {
@@ -152,8 +154,10 @@ pub fn describe_steps(
             let mut reasons: Vec<String> = Vec::new();
             for &component in components {
                 let running = facts(&simulated, host).and_then(|it| it.part(component).running);
-                if running.is_some_and(|it| it.version < *version) {
-                    add_once(&mut reasons, format!("upgrade to {version}"));
+                let before =
+                    running.or(facts(&simulated, host).and_then(|it| it.part(component).on_disk));
+                if let Some(before) = before.filter(|it| it.version != *version) {
+                    add_once(&mut reasons, version_change(desired, before.version, *version));
                 }
                 if component == Component::ApiServer
                     && facts(&simulated, host).is_some_and(|it| it.lacks_members(desired, host))
@@ -186,6 +190,14 @@ pub fn describe_steps(
         }
     }
     lines
+}
+
+fn version_change(desired: &Desired, from: Version, to: Version) -> String {
+    let change = if from < to { "upgrade" } else { "downgrade" };
+    match desired.minor_of(to) {
+        minor if minor < to.minor => format!("{change} to {to} that emulates 1.{minor}"),
+        _ => format!("{change} to {to}"),
+    }
 }
 
 fn add_once(reasons: &mut Vec<String>, reason: String) {

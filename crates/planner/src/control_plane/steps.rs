@@ -40,6 +40,9 @@ pub enum Step {
     Restart { host: Name, component: Component },
     /// Deploys the desired settings and binaries of components, and restarts them.
     Reconfigure { host: Name, components: Vec<Component>, version: Version },
+    /// Records the highest minor version that may write to etcd. If `from` is set, no API server has acted as `minor` yet, and the
+    /// backups first take a snapshot that leads back to `from`.
+    RecordMinor { hosts: Vec<Name>, minor: u16, from: Option<u16> },
     /// Records that the new settings are healthy, and discards the files that were kept for a rollback.
     Confirm { hosts: Vec<Name>, version: Version },
     /// Restores the version and settings that a node ran before.
@@ -74,6 +77,7 @@ impl crate::Step for Step {
             | Self::InstallRelease { .. }
             | Self::Prepare { .. }
             | Self::BindAdmins { .. }
+            | Self::RecordMinor { .. }
             | Self::Confirm { .. }
             | Self::Rewrite { .. }
             | Self::StoreBundle { .. }
@@ -106,6 +110,7 @@ impl crate::Step for Step {
             | Self::Begin { hosts }
             | Self::Join { hosts }
             | Self::Start { hosts, .. }
+            | Self::RecordMinor { hosts, .. }
             | Self::Confirm { hosts, .. }
             | Self::Rewrite { hosts }
             | Self::StoreBundle { hosts, .. }
@@ -123,11 +128,18 @@ impl crate::Step for Step {
     }
 
     fn is_bookkeeping(&self) -> bool {
-        matches!(self, Self::TakeOwnership { .. } | Self::Confirm { .. } | Self::Record { .. })
+        matches!(
+            self,
+            Self::TakeOwnership { .. }
+                | Self::RecordMinor { from: None, .. }
+                | Self::Confirm { .. }
+                | Self::Record { .. }
+        )
     }
 }
 
 impl fmt::Display for Step {
+    #[expect(clippy::too_many_lines, reason = "one text for each step")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TakeOwnership { hosts } => write!(f, "take ownership of {}", List(hosts)),
@@ -175,6 +187,17 @@ impl fmt::Display for Step {
                 let reason = "the deployed version or settings differ from the configuration";
                 let components = List(components);
                 write!(f, "restart {components} on {host} with Kubernetes {version}: {reason}")
+            }
+            Self::RecordMinor { minor, from: Some(from), .. } => write!(
+                f,
+                "take a snapshot with each backup of etcd: once Kubernetes 1.{minor} has run, only its restore leads back to 1.{from}"
+            ),
+            Self::RecordMinor { hosts, minor, from: None } => {
+                write!(
+                    f,
+                    "record on {} that etcd has the data of Kubernetes 1.{minor}",
+                    List(hosts)
+                )
             }
             Self::Confirm { hosts, version } => {
                 write!(

@@ -33,6 +33,7 @@ pub fn service(
     let description = format!("{component} of {}", desired.name);
     let mut it = Service::new(&name, &description, &at.program(component, version));
     it.arguments = flags(desired, component, placement, at);
+    it.arguments.extend(desired.emulation_flag(component, version));
     let environment = desired.extras(component).environment.iter();
     it.environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     it.environment.extend(desired.extras(component).secrets.variable());

@@ -1,8 +1,9 @@
-//! Kubernetes versions and the rules for upgrades.
+//! Kubernetes versions and the rules for changing them.
 
 use std::fmt;
 use std::str::FromStr;
 
+use super::arguments::Component;
 use crate::text::release;
 
 /// A minor version of Kubernetes 1 that this provider supports.
@@ -12,16 +13,18 @@ pub struct Minor {
     pub number: u16,
     /// The etcd minor version that Kubernetes is released and tested with (see its `build/dependencies.yaml`).
     pub etcd: &'static str,
+    /// The CoreDNS that kubeadm installs (`cmd/kubeadm/app/constants`), but at least 1.14.2, which corrects CVE-2026-26018.
+    pub coredns: &'static str,
 }
 
 /// The supported minor versions, oldest first and without gaps. `tests/tools/README.md` explains how to add one.
 ///
 /// Versions before 1.34 cannot be added, because the structured authentication configuration is v1 only since 1.34.
 pub const MINORS: &[Minor] = &[
-    Minor { number: 34, etcd: "3.6" },
-    Minor { number: 35, etcd: "3.6" },
-    Minor { number: 36, etcd: "3.6" },
-    Minor { number: 37, etcd: "3.7" },
+    Minor { number: 34, etcd: "3.6", coredns: "1.14.2" },
+    Minor { number: 35, etcd: "3.6", coredns: "1.14.2" },
+    Minor { number: 36, etcd: "3.6", coredns: "1.14.2" },
+    Minor { number: 37, etcd: "3.7", coredns: "1.14.6" },
 ];
 
 /// A release of Kubernetes 1: `1.34.4`.
@@ -45,8 +48,8 @@ pub enum VersionError {
         last = MINORS[MINORS.len() - 1].number
     )]
     Unknown(Version),
-    /// A downgrade. An older version may be unable to read the stored objects.
-    #[error("the nodes run Kubernetes {from}, and a downgrade to {to} is not supported")]
+    /// A downgrade that skips a minor version.
+    #[error("the nodes run Kubernetes {from}: go back to 1.{} before {to}", from.minor - 1)]
     Lower {
         /// The running version.
         from: Version,
@@ -60,6 +63,41 @@ pub enum VersionError {
         from: Version,
         /// The desired version.
         to: Version,
+    },
+    /// The emulated version is neither the minor version of the binaries nor the one before.
+    #[error(
+        "Kubernetes {version} can emulate 1.{} here, but not 1.{emulated}: change `emulated_version`, or remove it",
+        version.minor - 1
+    )]
+    Emulated {
+        /// The desired version.
+        version: Version,
+        /// The minor version in `emulated_version`.
+        emulated: u16,
+    },
+    /// The flag is set next to the attribute.
+    #[error("`{}.extra_args` has --emulated-version: remove it, because `emulated_version` sets that flag", .0.attribute())]
+    EmulatedTwice(Component),
+    /// The API servers would skip a minor version, although their binaries do not.
+    #[error(
+        "the API servers act as Kubernetes 1.{from}, and cannot skip a minor version: apply with `emulated_version = \"1.{}\"` before 1.{to}",
+        from + 1
+    )]
+    SkipsEmulated {
+        /// The minor version as which the API servers act.
+        from: u16,
+        /// The desired one.
+        to: u16,
+    },
+    /// The API servers would act as an earlier minor version than the one that may have written the data.
+    #[error(
+        "an API server has run as Kubernetes 1.{written}, and may have stored objects that 1.{wanted} cannot read: continue with 1.{written}, without emulating an earlier version. Only a restore leads back, by one minor version, and it discards all writes since the upgrade. For that, also set `restore` of the etcd cluster, with `snapshot = \"before-upgrade\"` and `discard_current_data = true`"
+    )]
+    Irreversible {
+        /// The highest minor version as which an API server has run.
+        written: u16,
+        /// The desired one.
+        wanted: u16,
     },
 }
 
@@ -75,17 +113,17 @@ impl Version {
         if is_known { Ok(()) } else { Err(VersionError::Unknown(self)) }
     }
 
-    /// Checks that a node may go from this version to `to`. Refuses downgrades, unsupported versions, and skipped minor versions (the
-    /// Kubernetes version skew policy).
-    pub fn check_upgrade(self, to: Self) -> Result<(), VersionError> {
+    /// Checks that a node may replace the binaries of this version by those of `to`. Refuses unsupported versions, and skipped minor
+    /// versions (the Kubernetes version skew policy). No patch release of the supported versions has changed the stored objects.
+    pub fn check_change(self, to: Self) -> Result<(), VersionError> {
         let from = self;
-        if to < from {
-            return Err(VersionError::Lower { from, to });
-        }
         if to == from {
             return Ok(());
         }
         to.check_known()?;
+        if to.minor + 1 < from.minor {
+            return Err(VersionError::Lower { from, to });
+        }
         if from.minor + 1 < to.minor {
             return Err(VersionError::SkipsMinor { from, to });
         }
@@ -133,7 +171,7 @@ mod tests {
     fn limits_version_step() {
         let check = |from: &str, to: &str, refusal: &str| {
             let (from, to): (Version, Version) = (from.parse().unwrap(), to.parse().unwrap());
-            let found = from.check_upgrade(to).err().map(|it| it.to_string()).unwrap_or_default();
+            let found = from.check_change(to).err().map(|it| it.to_string()).unwrap_or_default();
             assert_eq!(found, refusal, "{from} to {to}");
         };
         check("1.34.4", "1.34.4", "");
@@ -143,13 +181,13 @@ mod tests {
         check("1.33.1", "1.33.1", "");
         check("1.33.1", "1.34.4", "");
         check("1.34.4", "1.36.1", "the nodes run Kubernetes 1.34.4: upgrade to 1.35 before 1.36.1");
-        let lower = "the nodes run Kubernetes 1.34.4, and a downgrade to 1.34.3 is not supported";
-        check("1.34.4", "1.34.3", lower);
+        check("1.34.4", "1.34.3", "");
+        check("1.36.1", "1.34.4", "the nodes run Kubernetes 1.36.1: go back to 1.35 before 1.34.4");
         let last = MINORS.last().unwrap().number;
         let [last, next] = [last, last + 1].map(|it| format!("1.{it}.0"));
         let unknown =
             format!("Kubernetes {next} is not supported: this provider supports 1.34 to ");
-        let found = last.parse::<Version>().unwrap().check_upgrade(next.parse().unwrap());
+        let found = last.parse::<Version>().unwrap().check_change(next.parse().unwrap());
         assert!(found.unwrap_err().to_string().starts_with(&unknown));
     }
 

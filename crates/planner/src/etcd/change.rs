@@ -1,6 +1,7 @@
 //! Rolling changes of version, settings, name and address: one member at a time, with the leader last.
 
 use super::bootstrap::{is_spec, names_of, too_small};
+use super::downgrade;
 use super::next::PhaseResult;
 use super::observed::{Certificates, Member};
 use super::refusal::Refusal;
@@ -44,6 +45,9 @@ pub(super) fn next(view: &View) -> PhaseResult {
     let edited = names_of(&hosts, |it| !is_spec(it.on_disk, version));
     if !edited.is_empty() {
         return Some(Next::Act(Step::Rewrite { hosts: edited }));
+    }
+    if let Some(decision) = downgrade::finish(view) {
+        return Some(decision);
     }
     let unreachable =
         view.member_views.iter().filter(|it| it.facts.is_none() && is_behind(view, it));
@@ -99,13 +103,13 @@ fn candidate<'a>(
     (!running.is_spec(to) || is_moved).then_some(Candidate { member_view, member, runs, to })
 }
 
-/// Returns a refusal if the upgrade is unsupported, or changes the minor version while a voter is unhealthy.
+/// Returns a refusal if the change of the version is unsupported, or changes the minor version while a voter is unhealthy.
 fn refuse(view: &View, candidate: &Candidate) -> Option<Refusal> {
     let (from, to) = (candidate.runs, candidate.to);
     if from == to {
         return None;
     }
-    if let Err(error) = from.check_upgrade(to) {
+    if let Err(error) = from.check_change(to) {
         return Some(Refusal::Version(error));
     }
     let unhealthy = view.unhealthy();
@@ -120,12 +124,17 @@ fn roll(view: &View, candidate: &Candidate, all: &[Candidate]) -> Next<Step, Ref
         return Next::Refuse(Refusal::AddressTaken { name, other });
     }
     let is_minor = all.iter().any(|it| it.runs.minor != it.to.minor);
-    if is_minor && !view.observed.done.snapshot {
+    // A snapshot that is taken during a downgrade cannot be restored, and would displace the one from before it.
+    if is_minor && !view.observed.done.snapshot && cluster.downgrade().is_none() {
         let from = view.helper(member.id).map_or(member_view.name, |(name, _)| name);
         return Next::Act(view.snapshot(from));
     }
     if let Some(step) = force_raft_snapshot(view, all) {
         return Next::Act(step);
+    }
+    let goes_back = all.iter().any(|it| it.to.minor < it.runs.minor);
+    if let Some(decision) = downgrade::prepare(view, version.minor).filter(|_| goes_back) {
+        return decision;
     }
     // A cluster of one or two loses its quorum during any restart. Require all members to be healthy, so that the pause is short.
     let is_small = cluster.voters() <= 2 && cluster.healthy() == cluster.voters();

@@ -23,6 +23,9 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if !unhealthy.is_empty() {
         return Some(Next::Refuse(Refusal::Unhealthy(unhealthy)));
     }
+    if let Some(decision) = super::downgrade::cancel(view) {
+        return Some(decision);
+    }
     let version = joining_version(view);
     if version == view.desired.version
         && let Err(error) = version.check_new()

@@ -36,7 +36,7 @@ pub enum HealthIssue {
     HalfRestored(u64),
     /// A voter that is not in `members`.
     UnmanagedVoter(String),
-    /// A member runs a newer version than is configured. Members are never downgraded.
+    /// A member runs a newer version, from which no downgrade leads to the configured one.
     Newer {
         /// The member.
         name: Name,
@@ -61,7 +61,9 @@ pub fn health_issues(
     }
     let specified = desired.version;
     found.extend(reports.iter().filter_map(|(name, member_health)| {
-        let found = member_health.version.filter(|it| specified < *it)?;
+        let found = member_health
+            .version
+            .filter(|it| specified < *it && it.check_change(specified).is_err())?;
         Some(HealthIssue::Newer { name: name.clone(), found, specified })
     }));
     found
@@ -122,7 +124,7 @@ impl fmt::Display for HealthIssue {
             Self::UnmanagedVoter(label) => write!(f, "{}", Refusal::UnmanagedVoter(label.clone())),
             Self::Newer { name, found, specified } => write!(
                 f,
-                "{name} runs etcd {found}, but `version` is {specified}, and members are never downgraded: raise `version`, or restore a snapshot"
+                "{name} runs etcd {found}, from which no downgrade leads to {specified}: raise `version`"
             ),
         }
     }
@@ -153,7 +155,11 @@ mod tests {
             &[("a", "ALARM NOSPACE", ""), ("b", "ALARM NOSPACE", ""), ("c", "ALARM CORRUPT", "")],
             &["the data of a member"],
         );
-        check(&[("b", "", "3.7.3")], &["b runs etcd 3.7.3, but `version` is 3.6.16"]);
+        check(&[("b", "", "3.7.3")], &[]);
+        check(
+            &[("b", "", "3.8.0")],
+            &["b runs etcd 3.8.0, from which no downgrade leads to 3.6.16"],
+        );
     }
 
     #[test]

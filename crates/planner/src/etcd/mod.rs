@@ -49,6 +49,8 @@
 //! | `Decommission` | Acts like `MoveAside`. Also removes the unit, wipes the CA key and the leaf certificates, and removes the record last. |
 //! | `UpdatePeerUrl` | Writes the address to the host's journal, then calls `MemberUpdate` for this id with only this URL. Never updates a learner, because early patch releases would promote it. |
 //! | `Snapshot` | The host's agent streams its member's data into a file with mode 0600 in [`snapshots`], named after the version and revision. Once the size and the trailing digest are verified, this file and the previous snapshot are kept. Does not start if the disk lacks space. |
+//! | `EnableDowngrade` | etcd has accepted the downgrade. The members convert their data within seconds. |
+//! | `CancelDowngrade` | No downgrade is in progress. Members that have gone back keep the cluster at their version. |
 //! | `Rewrite` | Writes the files and the unit as rendered. Restarts nothing. |
 //! | `Disarm` | Clears the CORRUPT alarm of this id. |
 //! | `RemoveCopies` | Deletes only the copies that were seen before their member answered a read, so none is still being written. |
@@ -67,6 +69,7 @@ mod consistency;
 mod damage;
 mod desired;
 mod destroy;
+mod downgrade;
 mod finish;
 mod grow;
 mod health_issues;
@@ -105,6 +108,7 @@ pub use self::desired::{
     OnDestroy, PeerUrl, Placement, Port, Ports, Spec, TextError,
 };
 pub use self::destroy::leave;
+pub use self::downgrade::Storage;
 pub use self::health_issues::{
     HealthIssue, MemberHealth, addresses_gone, are_replaceable, health_issues,
 };

@@ -127,8 +127,15 @@ impl Machine {
         self.facts.unit = unit;
         self.facts.running = self.facts.on_disk.filter(|_| !unit.is_down());
         let (raft_index, revision, db_size) = (100, 10, 1);
-        let status =
-            Status { is_leader: false, version, raft_index, revision, db_size, db_size_in_use: 1 };
+        let status = Status {
+            is_leader: false,
+            version,
+            raft_index,
+            revision,
+            db_size,
+            db_size_in_use: 1,
+            storage: Storage::default(),
+        };
         self.member.status = (unit == Unit::Running).then_some(status);
     }
 
@@ -220,6 +227,9 @@ const MACHINE: &Words<Machine> = &[
     ("prepared", |it| it.prepare("t")),
     ("other first members", |it| it.facts.seeds = Some(BTreeMap::new())),
     ("no note of a quorum", |it| it.facts.is_formed = false),
+    // Downgrades.
+    ("data of 3.6", |it| it.status(|status| status.storage.minor = Some(6))),
+    ("a downgrade", |it| it.status(|status| status.storage.downgrade = Some(6))),
     // Settings and addresses.
     ("other settings", |it| it.settings(|settings| settings.is_current = false)),
     ("edited files", |it| {

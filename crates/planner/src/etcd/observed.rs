@@ -10,6 +10,7 @@ use super::api_servers::ControlPlane;
 use super::consistency::Hashes;
 use super::damage::Exit;
 use super::desired::{Name, PeerUrl};
+use super::downgrade::Storage;
 use super::steps::Step;
 use super::version::Version;
 pub use crate::host::{Certificates, MachineId, Owner, Unit};
@@ -229,6 +230,8 @@ pub struct Status {
     pub db_size: u64,
     /// The bytes of the database that are not free pages. They include history until the member has finished compacting it.
     pub db_size_in_use: u64,
+    /// The format of the data, and the downgrade that is in progress.
+    pub storage: Storage,
 }
 
 impl MemberId {

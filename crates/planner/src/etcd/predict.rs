@@ -2,6 +2,7 @@
 
 use super::consistency::Hashes;
 use super::desired::{Desired, Name, Placement};
+use super::downgrade::Storage;
 use super::observed::{
     Alarm, Certificates, Cluster, ClusterId, Data, Facts, Host, Member, MemberId, Observed, Owner,
     Settings, Status, Token, Unit,
@@ -19,6 +20,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         }
     };
     observed.done.note(step);
+    let mut downgrade = observed.cluster.as_ref().and_then(Cluster::downgrade);
     match step {
         Step::TakeOwnership { hosts } => on(observed, hosts, &|it| {
             it.owner = Owner::Unfinished;
@@ -73,11 +75,11 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
             update_member_list(observed, step);
         }
         Step::Decommission { host } => {
-            if let Some(Host::Seen(facts)) = observed.former.get_mut(host).map(|it| &mut it.host) {
-                clean(facts);
-            }
+            clean_former(observed, host);
         }
         Step::Snapshot { .. } | Step::ForceRaftSnapshot { .. } | Step::Compact { .. } => {}
+        Step::EnableDowngrade { minor } => downgrade = Some(*minor),
+        Step::CancelDowngrade { .. } => downgrade = None,
         Step::RestartApiServer { id, node, .. } => restart_api_server(observed, id, node),
         Step::RemoveCopies { hosts } => on(observed, hosts, &forget_copies),
         Step::Schedule { hosts, .. } => on(observed, hosts, &|it| it.is_schedule_outdated = false),
@@ -88,11 +90,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         Step::Destroy { hosts, .. } => {
             on(observed, hosts, &clean);
             for name in hosts {
-                if let Some(Host::Seen(facts)) =
-                    observed.former.get_mut(name).map(|it| &mut it.host)
-                {
-                    clean(facts);
-                }
+                clean_former(observed, name);
             }
         }
         Step::AddLearner { .. }
@@ -107,6 +105,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
     }
     if let Some(cluster) = &mut observed.cluster {
         cluster.is_settled = true;
+        cluster.predict_storage(downgrade);
     }
 }
 
@@ -189,6 +188,12 @@ fn forget_copies(facts: &mut Facts) {
     (facts.database_copies, facts.data_free_space) = (Vec::new(), None);
 }
 
+fn clean_former(observed: &mut Observed, name: &Name) {
+    if let Some(Host::Seen(facts)) = observed.former.get_mut(name).map(|it| &mut it.host) {
+        clean(facts);
+    }
+}
+
 fn clean(facts: &mut Facts) {
     *facts = Facts {
         memory: facts.memory,
@@ -227,6 +232,7 @@ fn run(observed: &mut Observed, host: &Name) {
             revision: 0,
             db_size: it.status.map_or(0, |status| status.db_size),
             db_size_in_use: it.status.map_or(0, |status| status.db_size_in_use),
+            storage: Storage::default(),
         });
     });
 }
@@ -245,6 +251,7 @@ fn bootstrap(desired: &Desired, observed: &mut Observed) {
             revision: 0,
             db_size: 0,
             db_size_in_use: 0,
+            storage: Storage::default(),
         }),
     });
     let members: Vec<_> = members.collect();

@@ -31,7 +31,9 @@ impl Refusal {
             Self::Version(VersionError::Malformed) => "Invalid etcd version",
             Self::Version(VersionError::Unknown(_)) => "Unsupported etcd version",
             Self::Version(VersionError::TooOld { .. }) => "The etcd version is too old",
-            Self::Version(VersionError::Lower { .. }) => "Unsupported etcd downgrade",
+            Self::Version(VersionError::Lower { .. }) => {
+                "The etcd downgrade needs an intermediate version"
+            }
             Self::Version(VersionError::SkipsMinor { .. } | VersionError::Gate { .. }) => {
                 "The etcd upgrade needs an intermediate version"
             }

@@ -10,7 +10,9 @@ use super::damage::{self, has_damage, is_damaged, refuse_rebuild};
 use super::desired::{Desired, Name};
 use super::finish::{is_for_others, is_refused, renew_refused, settling};
 use super::next::PhaseResult;
-use super::observed::{Alarm, ClusterId, Data, Facts, Host, Member, Observed, Owner, Unit, quorum};
+use super::observed::{
+    Alarm, Cluster, ClusterId, Data, Facts, Host, Member, Observed, Owner, Unit, quorum,
+};
 use super::refusal::Refusal;
 use super::steps::{RemovalReason, Step};
 use super::swap;
@@ -173,7 +175,7 @@ fn relocate(
     if reported != specified || !is_lost {
         return None;
     }
-    let version = needs_settings(facts, version)?;
+    let version = needs_settings(facts, version, None)?;
     Some(Next::Act(reconfigure(name, facts, version)))
 }
 
@@ -183,13 +185,15 @@ fn holds(data: Option<Data>, known: Option<ClusterId>) -> bool {
 
 /// Returns the version with which to reconfigure an unhealthy member, or `None` if its settings are current.
 ///
-/// The desired settings are applied before a restart because they may fix the problem. The version changes only to a later patch
-/// release. A new minor version requires a regular upgrade.
-fn needs_settings(facts: &Facts, wanted: Version) -> Option<Version> {
+/// The desired settings are applied before a restart because they may fix the problem. So is another patch release. Another minor
+/// version requires a regular upgrade, unless the healthy members show that `cluster` has it.
+fn needs_settings(facts: &Facts, wanted: Version, cluster: Option<&Cluster>) -> Option<Version> {
     let Some(on_disk) = facts.on_disk else {
         return Some(facts.installed.first().copied().unwrap_or(wanted));
     };
-    let is_remedy = on_disk.version.minor == wanted.minor && on_disk.version < wanted;
+    let is_remedy = on_disk.version.minor == wanted.minor
+        && on_disk.version.check_change(wanted).is_ok()
+        || cluster.is_some_and(|it| it.calls_for(on_disk.version, wanted));
     let version = if is_remedy { wanted } else { on_disk.version };
     let runs_other = facts.running.is_some_and(|it| !it.is_spec(version));
     (!on_disk.is_spec(version) || runs_other).then_some(version)
@@ -276,7 +280,7 @@ fn remedy(view: &View, member_view: &MemberView) -> Option<Step> {
         let (host, member) = (member_view.name.clone(), member.id);
         return is_free.then_some(Step::UpdatePeerUrl { host, member, peer_url });
     }
-    let version = needs_settings(facts, view.desired.version)?;
+    let version = needs_settings(facts, view.desired.version, Some(view.cluster))?;
     Some(reconfigure(member_view.name, facts, version))
 }
 

@@ -59,6 +59,10 @@ pub enum Step {
     Snapshot { from: Name, cluster: ClusterName },
     /// Force a Raft snapshot, so that members no longer replay log entries from 3.5, which 3.7 cannot read.
     ForceRaftSnapshot { hosts: Vec<Name>, version: Version },
+    /// Lower the version of the cluster to this minor version, so that the members convert their data for it.
+    EnableDowngrade { minor: u16 },
+    /// Cancel the downgrade that this member reports.
+    CancelDowngrade { member: MemberId },
     /// Restore files that an administrator has edited.
     Rewrite { hosts: Vec<Name> },
     /// Clear a CORRUPT alarm, once the members have the same data.
@@ -129,6 +133,8 @@ impl crate::Step for Step {
             | Self::DropLearner { has_started: false, .. }
             | Self::Snapshot { .. }
             | Self::ForceRaftSnapshot { .. }
+            | Self::EnableDowngrade { .. }
+            | Self::CancelDowngrade { .. }
             | Self::Rewrite { .. }
             | Self::CorrectOwner { .. }
             | Self::Disarm { .. }
@@ -188,7 +194,11 @@ impl crate::Step for Step {
             | Self::Defragment { host, .. }
             | Self::RemoveMember { host, .. } => host.iter().map(Name::as_str).collect(),
             Self::RestartApiServer { node, .. } => vec![node.as_str()],
-            Self::Disarm { .. } | Self::Compact { .. } | Self::AcceptWrites => Vec::new(),
+            Self::EnableDowngrade { .. }
+            | Self::CancelDowngrade { .. }
+            | Self::Disarm { .. }
+            | Self::Compact { .. }
+            | Self::AcceptWrites => Vec::new(),
         }
     }
 
@@ -198,6 +208,7 @@ impl crate::Step for Step {
 }
 
 impl fmt::Display for Step {
+    #[expect(clippy::too_many_lines, reason = "one text for each step")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TakeOwnership { hosts } => write!(f, "take ownership of {}", List(hosts)),
@@ -269,6 +280,10 @@ impl fmt::Display for Step {
                 "force a Raft snapshot on {}: etcd {version} cannot read log entries that 3.5 wrote",
                 List(hosts)
             ),
+            Self::EnableDowngrade { minor } => {
+                write!(f, "start etcd's downgrade to 3.{minor}: the members convert their data")
+            }
+            Self::CancelDowngrade { .. } => f.write_str("cancel etcd's unfinished downgrade"),
             Self::Rewrite { hosts } => {
                 write!(f, "rewrite etcd's unit and configuration on {} (no restart)", List(hosts))
             }

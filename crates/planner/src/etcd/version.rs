@@ -1,4 +1,4 @@
-//! etcd versions and the safe upgrade paths between them.
+//! etcd versions and the safe paths between them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -31,10 +31,8 @@ pub enum VersionError {
         /// The oldest accepted release of that minor version.
         lowest: Version,
     },
-    /// The change is a downgrade. An older etcd cannot use the data of a newer one.
-    #[error(
-        "the cluster runs etcd {from} and cannot be downgraded to {to}: restore a snapshot instead"
-    )]
+    /// The downgrade skips a minor version. etcd converts its data only for the minor version before its own.
+    #[error("the cluster runs etcd {from}, and a downgrade cannot skip a minor version: go back to 3.{} before {to}", from.minor - 1)]
     Lower {
         /// The running version.
         from: Version,
@@ -91,20 +89,20 @@ impl Version {
         }
     }
 
-    /// Checks that a member running this version may be upgraded to `to`.
+    /// Checks that a member running this version may go to `to`. No patch release since [`Self::lowest`] has changed the stored data.
     ///
     /// # Errors
-    /// Fails if `to` is a downgrade, is too old, skips a minor version, or requires a later patch release first. According to etcd's
-    /// upgrade guides, 3.6 needs data that 3.5.32 has repaired, and 3.7 needs data from 3.6.11.
-    pub fn check_upgrade(self, to: Self) -> Result<(), VersionError> {
+    /// Fails if `to` is too old, skips a minor version, or requires a later patch release first. According to etcd's upgrade guides,
+    /// 3.6 needs data that 3.5.32 has repaired, and 3.7 needs data from 3.6.11.
+    pub fn check_change(self, to: Self) -> Result<(), VersionError> {
         let from = self;
-        if to < from {
-            return Err(VersionError::Lower { from, to });
-        }
         if to == from {
             return Ok(());
         }
         to.check_new()?;
+        if to.minor + 1 < from.minor {
+            return Err(VersionError::Lower { from, to });
+        }
         if from.minor + 1 < to.minor {
             return Err(VersionError::SkipsMinor { from, to });
         }
@@ -163,7 +161,7 @@ mod tests {
     fn limits_version_step() {
         let check = |from: &str, to: &str, refusal: &str| {
             let (from, to): (Version, Version) = (from.parse().unwrap(), to.parse().unwrap());
-            let found = from.check_upgrade(to).err().map(|it| it.to_string()).unwrap_or_default();
+            let found = from.check_change(to).err().map(|it| it.to_string()).unwrap_or_default();
             assert_eq!(found, refusal, "{from} to {to}");
         };
         check("3.5.33", "3.5.35", "");
@@ -188,9 +186,12 @@ mod tests {
             "3.7.1",
             "the cluster runs etcd 3.5.35, and an upgrade cannot skip a minor version: upgrade to 3.6 before 3.7.1",
         );
-        check("3.6.16", "3.6.13", LOWER);
+        check("3.6.16", "3.6.14", "");
+        check("3.7.3", "3.6.16", "");
+        check("3.6.16", "3.6.13", "etcd 3.6.13 has known defects: use 3.6.14 or later");
+        check("3.7.3", "3.5.35", LOWER);
         check("3.6.16", "3.8.0", "etcd 3.8.0 is not supported: use a release of 3.5, 3.6 or 3.7");
     }
 
-    const LOWER: &str = "the cluster runs etcd 3.6.16 and cannot be downgraded to 3.6.13: restore a snapshot instead";
+    const LOWER: &str = "the cluster runs etcd 3.7.3, and a downgrade cannot skip a minor version: go back to 3.6 before 3.5.35";
 }

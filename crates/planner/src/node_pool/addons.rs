@@ -3,21 +3,28 @@
 use serde_json::{Value, json};
 
 use super::ClusterSettings;
+use super::addon_versions::{ANNOTATION, AddonVersions, FIRST_COREDNS};
 use super::objects::{KUBECONFIG, Object, SYSTEM, binding, config_map, grant, joined, kubeconfig};
-
-/// The CoreDNS image of kubeadm 1.35 (`cmd/kubeadm/app/constants`). It uses only stable APIs.
-const COREDNS: &str = "coredns/coredns:v1.13.1";
+use crate::control_plane::Version;
 
 /// Returns the objects of kube-proxy and CoreDNS, each marked with whether this pool wants it installed.
 pub fn addons(
     cluster: &ClusterSettings,
     pool: &str,
-    registry: &str,
+    (registry, versions): (&str, &AddonVersions),
     has_proxy: bool,
     has_dns: bool,
 ) -> Vec<Object> {
-    let proxy = kube_proxy(cluster, registry).into_iter().map(|it| it.owned(pool, has_proxy));
-    proxy.chain(coredns(cluster, registry).into_iter().map(|it| it.owned(pool, has_dns))).collect()
+    let proxy = kube_proxy(cluster, registry, versions.kube_proxy)
+        .into_iter()
+        .map(|it| it.owned(pool, has_proxy));
+    proxy
+        .chain(
+            coredns(cluster, registry, &versions.coredns)
+                .into_iter()
+                .map(|it| it.owned(pool, has_dns)),
+        )
+        .collect()
 }
 
 /// Returns a service account, and a list of RBAC subjects that refers to it.
@@ -43,10 +50,10 @@ fn workload(app: &str, config: &Object, pod: &Value) -> Value {
     })
 }
 
-fn kube_proxy(cluster: &ClusterSettings, registry: &str) -> Vec<Object> {
+fn kube_proxy(cluster: &ClusterSettings, registry: &str, version: Version) -> Vec<Object> {
     let (at, (account, subjects)) = ((SYSTEM, "kube-proxy"), account("kube-proxy"));
     let user = json!({ "tokenFile": "/var/run/secrets/kubernetes.io/serviceaccount/token" });
-    let mut settings = json!({
+    let settings = json!({
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
         "kind": "KubeProxyConfiguration",
         "clientConnection": { "kubeconfig": "/var/lib/kube-proxy/kubeconfig.conf" },
@@ -56,11 +63,16 @@ fn kube_proxy(cluster: &ClusterSettings, registry: &str) -> Vec<Object> {
         let kubeconfig = kubeconfig(cluster, Some(&user)).to_string();
         config_map(at, &json!({ "config.conf": format!("{settings:#}"), KUBECONFIG: kubeconfig }))
     };
-    let config = config_of(&settings);
-    // Earlier provider versions turned the conntrack limit off. The pod template keeps the digest of their ConfigMap, so that an update
-    // of the provider replaces no pod.
-    settings["conntrack"] = json!({ "maxPerCore": 0 });
-    let former = config_of(&settings);
+    let with = |key: &str, value: Value| {
+        let mut settings = settings.clone();
+        settings[key] = value;
+        config_of(&settings)
+    };
+    // Kubernetes is going to change the default mode, and kube-proxy warns since 1.37 if none is set.
+    let config = with("mode", "iptables".into());
+    // Earlier provider versions set no mode, and the first ones turned the conntrack limit off. The pod template keeps the digest of
+    // that first ConfigMap, so that an update of the provider replaces no pod.
+    let former = with("conntrack", json!({ "maxPerCore": 0 }));
     let pod = json!({
         "serviceAccountName": "kube-proxy",
         "priorityClassName": "system-node-critical",
@@ -70,7 +82,7 @@ fn kube_proxy(cluster: &ClusterSettings, registry: &str) -> Vec<Object> {
         "tolerations": [{ "operator": "Exists" }],
         "containers": [{
             "name": "kube-proxy",
-            "image": format!("{registry}/kube-proxy:v{}", cluster.version),
+            "image": format!("{registry}/kube-proxy:v{version}"),
             "command": ["/usr/local/bin/kube-proxy", "--config=/var/lib/kube-proxy/config.conf", "--hostname-override=$(NODE)"],
             "env": [{ "name": "NODE", "valueFrom": { "fieldRef": { "fieldPath": "spec.nodeName" } } }],
             // Without a CPU request, kube-proxy is starved on a busy node, and Service updates on that node lag behind.
@@ -93,12 +105,12 @@ fn kube_proxy(cluster: &ClusterSettings, registry: &str) -> Vec<Object> {
     vec![
         account,
         binding(("", "kubeadm:node-proxier"), "system:node-proxier", &subjects),
-        config.correcting(&former),
+        config.correcting(&former).correcting(&config_of(&settings)),
         set,
     ]
 }
 
-fn coredns(cluster: &ClusterSettings, registry: &str) -> Vec<Object> {
+fn coredns(cluster: &ClusterSettings, registry: &str, version: &str) -> Vec<Object> {
     let (at, (account, subjects)) = ((SYSTEM, "coredns"), account("coredns"));
     let labels = json!({ "k8s-app": "kube-dns" });
     let config = config_map(at, &json!({ "Corefile": corefile(&cluster.domain) }));
@@ -117,7 +129,7 @@ fn coredns(cluster: &ClusterSettings, registry: &str) -> Vec<Object> {
         }] } },
         "containers": [{
             "name": "coredns",
-            "image": format!("{registry}/{COREDNS}"),
+            "image": format!("{registry}/coredns/coredns:v{version}"),
             "args": ["-conf", "/etc/coredns/Corefile"],
             "resources": { "requests": { "cpu": "100m", "memory": "70Mi" }, "limits": { "memory": "170Mi" } },
             "livenessProbe": { "httpGet": { "path": "/health", "port": 8080 }, "initialDelaySeconds": 60, "timeoutSeconds": 5 },
@@ -133,6 +145,9 @@ fn coredns(cluster: &ClusterSettings, registry: &str) -> Vec<Object> {
     });
     let mut deployment = workload("kube-dns", &config, &pod);
     deployment["spec"]["replicas"] = 2.into();
+    if version != FIRST_COREDNS {
+        deployment["metadata"]["annotations"][ANNOTATION] = version.into();
+    }
     let ports = [("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP")]
         .map(|it| json!({ "name": it.0, "port": it.1, "protocol": it.2 }));
     let service = json!({
@@ -181,7 +196,7 @@ fn corefile(domain: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::kubernetes::ConfigMap;
     use crate::node_pool::objects::Change;
@@ -189,18 +204,26 @@ mod tests {
     const PODS: &str = "10.244.0.0/16";
     const EDITED: &str = "mode: nftables";
 
-    fn object(kind: &str, ca: &str, pods: &str) -> Object {
-        let cluster = ClusterSettings {
+    pub(in crate::node_pool) fn cluster() -> ClusterSettings {
+        ClusterSettings {
             name: "prod".to_owned(),
             version: "1.34.4".parse().unwrap(),
+            emulated: None,
             endpoint: "api.example.test:6443".to_owned(),
-            ca: ca.to_owned(),
+            ca: String::new(),
             service_cidrs: vec!["10.96.0.0/12".parse().unwrap()],
-            pod_cidrs: vec![pods.parse().unwrap()],
+            pod_cidrs: vec![PODS.parse().unwrap()],
             domain: "cluster.local".to_owned(),
             controller_arguments: Vec::new(),
-        };
-        let all = addons(&cluster, "a", "registry.k8s.io", true, true);
+        }
+    }
+
+    fn object(kind: &str, ca: &str, pods: &str) -> Object {
+        let (ca, pod_cidrs) = (ca.to_owned(), vec![pods.parse().unwrap()]);
+        let cluster = ClusterSettings { ca, pod_cidrs, ..cluster() };
+        let versions =
+            AddonVersions { kube_proxy: cluster.version, coredns: FIRST_COREDNS.to_owned() };
+        let all = addons(&cluster, "a", ("registry.k8s.io", &versions), true, true);
         all.into_iter().find(|it| it.title() == format!("{kind} kube-proxy")).unwrap()
     }
 
@@ -213,6 +236,7 @@ mod tests {
         let mut found = read(object("ConfigMap", "first", PODS));
         let mut settings: Value = found.data["config.conf"].parse().unwrap();
         settings["conntrack"] = json!({ "maxPerCore": 0 });
+        assert_eq!(settings.as_object_mut().unwrap().remove("mode"), Some("iptables".into()));
         found.data.insert("config.conf".to_owned(), format!("{settings:#}"));
         let digest = "d2399a53e9cfb612f9527aa849e2ce1b".to_owned();
         found.metadata.annotations.insert("terraform-ha.io/digest".to_owned(), digest);

@@ -77,6 +77,8 @@ pub struct ClusterSettings {
     pub name: String,
     /// Version of the API servers.
     pub version: Version,
+    /// The earlier minor version that the API servers emulate.
+    pub emulated: Option<u16>,
     /// Endpoint of the Kubernetes API, as `host:port`.
     pub endpoint: String,
     /// CA bundle of the cluster, in PEM.

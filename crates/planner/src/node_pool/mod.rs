@@ -4,6 +4,7 @@
 //! reads and patches Node objects, and [`objects`] defines the other Kubernetes objects that nodes need. [`eviction`] has the policy
 //! of a drain.
 
+mod addon_versions;
 mod addons;
 pub mod eviction;
 mod files;
@@ -24,11 +25,13 @@ pub mod sysctl;
 #[cfg(test)]
 mod tests;
 
+pub use self::addon_versions::{AddonVersions, WantedAddons, Workload};
 pub use self::addons::addons;
 pub use self::files::{
     ClusterSettings, HostSettings, Proxy, RESERVED_FIELDS, RESERVED_FLAGS, Runtime, Settings,
     api_proxy, paths, registries, release_of_client, with_shims_killed_on_stop,
 };
+pub use self::next::MAX_MINORS_BEHIND;
 pub use self::next::{leave, next};
 pub use self::observed::{
     Cluster, Cordon, Desired, Facts, Files, Health, NodeFacts, Observed, Progress, Sandbox,

@@ -13,7 +13,7 @@ use crate::name::{List, Name};
 type PhaseResult = Option<Next<Step, Refusal>>;
 
 /// Maximum number of minor versions by which a kubelet may lag behind the API servers (Kubernetes version skew policy).
-const MAX_MINORS_BEHIND: u16 = 3;
+pub const MAX_MINORS_BEHIND: u16 = 3;
 
 /// Returns the next step towards the desired pool.
 ///
@@ -132,13 +132,12 @@ fn objects(action: Action, cluster: &Cluster) -> PhaseResult {
 }
 
 fn refuse(desired: &Desired, observed: &Observed, cluster: &Cluster) -> Option<Refusal> {
-    if cluster
-        .version
-        .minor
-        .checked_sub(desired.version.minor)
-        .is_none_or(|it| MAX_MINORS_BEHIND < it)
-    {
-        return Some(Refusal::Skew(desired.version, cluster.version));
+    let minor = cluster.emulated.unwrap_or(cluster.version.minor);
+    if minor.checked_sub(desired.version.minor).is_none_or(|it| MAX_MINORS_BEHIND < it) {
+        return Some(match cluster.emulated {
+            Some(emulated) => Refusal::Emulated(desired.version, emulated),
+            None => Refusal::Skew(desired.version, cluster.version),
+        });
     }
     for (name, facts) in observed.seen() {
         let name = name.clone();

@@ -77,10 +77,16 @@ api_types! {
         machine_id: String,
         #[serde(rename = "bootID")]
         boot_id: String,
+        kubelet_version: String,
     }
 }
 
 impl Node {
+    /// Returns the version that the kubelet has reported, such as `v1.34.4`.
+    pub fn kubelet_version(&self) -> &str {
+        &self.status.node_info.kubelet_version
+    }
+
     /// Returns the node's first address of the type `InternalIP`.
     pub fn internal_address(&self) -> Option<&str> {
         self.status

@@ -35,7 +35,7 @@ pub struct Object {
     former_owners: BTreeSet<String>,
     is_wanted: bool,
     /// The data that earlier provider versions wrote into this ConfigMap for the same settings.
-    former_data: Option<Value>,
+    former_data: Vec<Value>,
 }
 
 /// The change that an object needs.
@@ -74,7 +74,7 @@ impl Object {
             owner: None,
             former_owners: BTreeSet::new(),
             is_wanted: true,
-            former_data: None,
+            former_data: Vec::new(),
         }
     }
 
@@ -95,8 +95,9 @@ impl Object {
     }
 
     /// Marks this ConfigMap as the correction of `former`, so that the correction keeps manual edits.
-    pub(super) fn correcting(self, former: &Self) -> Self {
-        Self { former_data: Some(former.body["data"].clone()), ..self }
+    pub(super) fn correcting(mut self, former: &Self) -> Self {
+        self.former_data.push(former.body["data"].clone());
+        self
     }
 
     /// Returns the annotations of a pod template whose pods are replaced whenever this object changes.

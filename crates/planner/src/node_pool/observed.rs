@@ -103,6 +103,8 @@ pub enum Health {
 pub struct Cluster {
     /// Version of the control plane.
     pub version: Version,
+    /// The earlier minor version that the control plane emulates.
+    pub emulated: Option<u16>,
     /// Number of additional nodes for which a pod address range is available.
     pub free_ranges: usize,
     /// State of the Kubernetes objects that nodes need, including the add-ons.

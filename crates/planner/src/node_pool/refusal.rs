@@ -19,6 +19,11 @@ pub enum Refusal {
         "kubelet {0} is not compatible with control plane version {1}. Set `version` to the control plane's minor version or one of the three before it, or upgrade the control plane first"
     )]
     Skew(Version, Version),
+    /// The kubelet version is incompatible with the minor version that the API servers emulate.
+    #[error(
+        "kubelet {0} is not compatible with a control plane that emulates 1.{1}. Set `version` to a release of 1.{1} or of one of the three minor versions before it, or remove `emulated_version` from the control plane first"
+    )]
+    Emulated(Version, u16),
     /// A node outside the pool has this name, so two kubelets would share one Node object.
     #[error(
         "the cluster already has a node named {0}, which does not belong to this pool. Choose another name, or run `kubectl delete node {0}` if that machine is gone"
@@ -71,7 +76,9 @@ impl Refusal {
         match self {
             Self::Foreign(..) => "A node's host belongs to another resource",
             Self::Unsuitable(..) => "A host cannot run a kubelet",
-            Self::Skew(..) => "The kubelet version is incompatible with the control plane",
+            Self::Skew(..) | Self::Emulated(..) => {
+                "The kubelet version is incompatible with the control plane"
+            }
             Self::NameTaken(_) => "A node name is already in use",
             Self::ProviderId(..) => "A node's provider ID cannot change",
             Self::NoApiAtDestroy => "The nodes cannot be drained before the destroy",

@@ -6,7 +6,7 @@ use crate::control_plane::Version;
 type Numbers = [u32; 3];
 
 /// Returns the lowest recommended patch of each containerd series, newest series first, as in containerd's `RELEASES.md`. Kubernetes
-/// versions after 1.36 get the row of 1.36.
+/// versions after 1.37 get the row of 1.37.
 fn recommended(kubernetes: Version) -> &'static [Numbers] {
     match kubernetes.minor {
         ..=31 => &[],
@@ -14,7 +14,8 @@ fn recommended(kubernetes: Version) -> &'static [Numbers] {
         33 => &[[2, 1, 0], [2, 0, 4], [1, 7, 24], [1, 6, 36]],
         34 => &[[2, 1, 3], [2, 0, 6], [1, 7, 28], [1, 6, 39]],
         35 => &[[2, 2, 0], [2, 1, 5], [1, 7, 28]],
-        36.. => &[[2, 2, 0]],
+        36 => &[[2, 2, 0]],
+        37.. => &[[2, 3, 0]],
     }
 }
 

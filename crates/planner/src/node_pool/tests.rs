@@ -91,8 +91,13 @@ impl Case for PoolCase {
             };
             map.insert(name, it.answers.then_some(it.host));
         }
-        observed.cluster =
-            Some(Cluster { version, free_ranges: 100, objects: Progress::Done, nodes });
+        observed.cluster = Some(Cluster {
+            version,
+            emulated: None,
+            free_ranges: 100,
+            objects: Progress::Done,
+            nodes,
+        });
         let mut case = Self {
             desired: Desired {
                 version,

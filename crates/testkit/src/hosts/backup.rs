@@ -15,7 +15,7 @@ impl Calls {
         &self,
         request: BackUpRequest,
     ) -> Result<Response<BackUpReply>, Status> {
-        let BackUpRequest { claim, settings, drill } = request;
+        let BackUpRequest { claim, settings, drill, .. } = request;
         let path = text(&settings);
         let line =
             format!("take a snapshot with {path}{}", if drill { " and drill it" } else { "" });

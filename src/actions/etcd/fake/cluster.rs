@@ -26,6 +26,8 @@ pub(super) struct Cluster {
     pub(super) has_quorum: bool,
     /// The minor version of the cluster, which all members support.
     pub(super) minor: u16,
+    /// The minor version to which a downgrade is in progress.
+    pub(super) downgrade: Option<u16>,
     /// The number of members that have been added.
     pub(super) additions: u64,
     /// The number of no-op entries.
@@ -151,6 +153,23 @@ impl Cluster {
             return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
         }
         self.members.get_mut(&id).ok_or_else(not_found)?.peer_url = url;
+        Ok(())
+    }
+
+    /// Follows the minor versions of the running members. Only a downgrade lowers the version of the cluster.
+    pub(super) fn follow(&mut self, minors: &BTreeSet<u16>) {
+        let lowest = minors.first().copied().unwrap_or_default();
+        self.minor = self.downgrade.unwrap_or(self.minor.max(lowest));
+        self.downgrade.take_if(|it| minors.last() == Some(it));
+    }
+
+    /// Starts a downgrade to a version such as `3.6`, or cancels it.
+    pub(super) fn set_downgrade(&mut self, version: &str) -> Result<(), Status> {
+        let minor = version.strip_prefix("3.").and_then(|it| it.parse::<u16>().ok());
+        if minor.is_some_and(|it| it + 1 != self.minor) {
+            return Err(Status::invalid_argument("etcdserver: invalid downgrade target version"));
+        }
+        self.downgrade = minor;
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use clients::etcd::fake::{Answer, Question, ResponseHeader, identity};
+use clients::etcd::fake::{Answer, DowngradeInfo, Question, ResponseHeader, identity};
 use clients::etcd::{AlarmMember, Member, Members, StatusResponse};
 use rustls::ServerConfig;
 use testkit::hosts::FakeHost;
@@ -163,8 +163,7 @@ impl Programs {
                     }
                 }
                 let minors = self.running.values().filter(|it| it.cluster == id);
-                let lowest = minors.map(|it| it.flags.version.minor).min();
-                cluster.minor = cluster.minor.max(lowest.unwrap_or_default());
+                cluster.follow(&minors.map(|it| it.flags.version.minor).collect());
             }
             self.clusters.insert(id, cluster);
         }
@@ -320,6 +319,10 @@ impl Programs {
                 db_size_in_use: i64::try_from(cluster.in_use(own)).unwrap_or(i64::MAX),
                 leader: cluster.leader.unwrap_or_default(),
                 raft_index: 9,
+                storage_version: format!("3.{}.0", cluster.minor),
+                downgrade_info: cluster
+                    .downgrade
+                    .map(|it| DowngradeInfo { enabled: true, target_version: format!("3.{it}.0") }),
                 is_learner: !cluster.is_voter(own),
                 ..StatusResponse::default()
             }));
@@ -359,6 +362,7 @@ impl Programs {
                 cluster.is_compacted = true;
                 Ok(())
             }
+            Question::Downgrade(version) => cluster.set_downgrade(&version),
             Question::Defragment => cluster.defragment(own),
             Question::Disarm(id, alarm) => {
                 self.disarm(&mut cluster, id, alarm);

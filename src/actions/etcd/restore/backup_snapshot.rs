@@ -20,12 +20,12 @@ impl Restore<'_, '_> {
         snapshot: Option<&str>,
     ) -> Result<Verified, HostError> {
         let cluster = self.cluster.run_config.desired.name.to_string();
-        let found = location.list(self.cluster.fleet, &cluster, snapshot).await;
-        let found = found.map_err(|it| self.failed(&it))?;
+        let resource = self.requested.wanted.resource.as_deref();
+        let found = location.search(self.cluster.fleet, (&cluster, resource), snapshot).await;
+        let (found, snapshot) = found.map_err(|it| self.failed(&it))?;
         // The host that could list a store also downloads from it.
         let through = found.through.clone();
-        let Some(name) = snapshot else {
-            let resource = self.requested.wanted.resource.as_deref();
+        let Some(name) = &snapshot else {
             let candidates = Candidates::of(found, location, &cluster, resource);
             let candidates = candidates.map_err(|it| self.failed(&it))?;
             return self.newest_intact(location, through.as_deref(), &candidates).await;

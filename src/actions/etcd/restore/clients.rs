@@ -8,7 +8,9 @@ use host::{HostError, Target};
 use planner::etcd::restore::Clients;
 
 use super::Restore;
-use crate::actions::control_plane::{api_server_unit, is_at_rest, start_after_restore};
+use crate::actions::control_plane::{
+    api_server_unit, follow_older_data, is_at_rest, start_after_restore,
+};
 use crate::actions::etcd::consumers::{Consumer, Consumers};
 use crate::engine::{Fleet, chain, most_severe};
 
@@ -79,7 +81,8 @@ impl Restore<'_, '_> {
         self.act_on_clients(Change::Stop(if has_quorum { Action::Stop } else { Action::End })).await
     }
 
-    /// Starts the API servers, and records on their nodes that they need no restart for the restored generation.
+    /// Starts the API servers, and records on their nodes that they need no restart for the restored generation. Those that are
+    /// newer than the snapshot from before an upgrade are left to their control plane.
     pub(super) async fn start_clients(&mut self) -> Result<(), HostError> {
         // The configured generation may have been raised since this restore began.
         let begun = self.cluster.observations.values().filter_map(|it| it.progress().begun);
@@ -93,18 +96,32 @@ impl Restore<'_, '_> {
 
     /// Applies `change` to all API servers. Unreachable hosts are skipped, because the observation has already reported them.
     async fn act_on_clients(&mut self, change: Change) -> Result<(), HostError> {
+        let upgrade = self.undone_upgrade(None);
         for client in self.clients.values_mut() {
+            let minor = upgrade
+                .as_ref()
+                .filter(|it| it.control_plane == client.name)
+                .map(|it| it.from_minor);
             let all: BTreeSet<String> = client.fleet.keys().map(str::to_owned).collect();
             let (unit, name) = (client.unit.clone(), client.name.clone());
             let mut done = client
                 .fleet
                 .some(&all, async |_, host| match change {
                     Change::Start { generation } => {
+                        if let Some(minor) = minor
+                            && !follow_older_data(&host, &name, minor).await?
+                        {
+                            return Ok(());
+                        }
                         start_after_restore(&host, &name, generation).await
                     }
                     Change::Stop(action) => {
                         let seen = host.service(Action::Observe, &unit).await?;
                         if seen.is_some_and(|it| it.load == "loaded") {
+                            // A reboot must not start an API server that is newer than the restored data.
+                            if minor.is_some() {
+                                host.service(Action::Disable, &unit).await?;
+                            }
                             host.service(action, &unit).await?;
                         }
                         Ok(())

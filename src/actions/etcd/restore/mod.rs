@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use formats::backup::ObjectStore;
+use formats::backup::{ObjectStore, Upgrade};
 use host::HostError;
 use host::Target;
 use planner::etcd::restore::{Found, Observed, Refusal, Step, Wanted, next};
@@ -87,6 +87,8 @@ pub struct Restore<'a, 'b> {
     are_started: bool,
     /// True if a new control plane may adopt the objects in the snapshot.
     is_adoptable: bool,
+    /// The upgrade of Kubernetes before which the snapshot in `found` was taken.
+    upgrade: Option<Upgrade>,
     /// The paragraphs of the warnings about the snapshot, by title.
     notices: BTreeMap<&'static str, Vec<String>>,
 }
@@ -100,7 +102,17 @@ impl<'a, 'b> Restore<'a, 'b> {
     ) -> Self {
         let (found, clients, are_started) = (None, BTreeMap::new(), false);
         let (is_adoptable, notices) = (false, BTreeMap::new());
-        Self { cluster, requested, found, reach, clients, are_started, is_adoptable, notices }
+        Self {
+            cluster,
+            requested,
+            found,
+            reach,
+            clients,
+            are_started,
+            is_adoptable,
+            upgrade: None,
+            notices,
+        }
     }
 
     /// Returns the title and the paragraphs of each warning about the snapshot.

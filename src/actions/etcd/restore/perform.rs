@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use formats::backup::Upgrade;
 use host::messages::service_request::Action;
 use host::messages::{PrepareMemberRequest, SwitchMemberRequest};
 use host::{Feed, HostError};
@@ -68,6 +69,20 @@ impl Restore<'_, '_> {
         begun.ok_or_else(|| self.restore_error("no host has a record of a restore in progress"))
     }
 
+    /// Returns the upgrade of Kubernetes that this restore undoes, from the journal of a host on which it has begun.
+    pub(super) fn undone_upgrade(&self, begun: Option<&Begun>) -> Option<Upgrade> {
+        let journals = self
+            .cluster
+            .observations
+            .iter()
+            .filter(|it| !is_former(it.0))
+            .map(|it| &it.1.host_state);
+        let mut own = journals.filter(|it| {
+            it.restoring.as_ref().is_some_and(|it| begun.is_none_or(|begun| it.begun() == *begun))
+        });
+        own.next()?.undone_upgrade.clone()
+    }
+
     fn restore_error(&self, reason: &str) -> HostError {
         HostError::Failed {
             host: self.cluster.run_config.called.clone(),
@@ -113,6 +128,7 @@ impl Restore<'_, '_> {
                 .some(keys, async |_, host| offer_adoption(&host, cluster, offered).await);
             most_severe(written.await)?;
         }
+        let upgrade = if like.is_some() { self.undone_upgrade(like) } else { self.upgrade.clone() };
         let holder = has_file.and_then(|it| self.cluster.layouts.get(&it));
         let holder = holder.map(|it| it.name.clone());
         self.cluster
@@ -121,6 +137,7 @@ impl Restore<'_, '_> {
                 let had = before.is_some_and(|it| it.has_file);
                 let has_file = had || holder.as_ref() == Some(&layout.name);
                 host_state.restoring = Some(Restoring::new(&begun, has_file));
+                host_state.undone_upgrade.clone_from(&upgrade);
             })
             .await
     }
@@ -236,7 +253,7 @@ impl Restore<'_, '_> {
         let revision = reported.map(|it| it.revision).max().unwrap_or_default();
         self.cluster
             .edit_journals(keys, |_, it| {
-                (it.generation, it.restoring) = (generation, None);
+                (it.generation, it.restoring, it.undone_upgrade) = (generation, None, None);
                 it.revision = it.revision.max(revision);
             })
             .await

@@ -14,6 +14,9 @@ use crate::engine::Fleet;
 /// The reason why `latest` skips a snapshot although it is intact.
 const UNDER_ALARM: &str = "it was taken while etcd had a CORRUPT alarm, so it is restored only if `restore.snapshot` names it";
 
+/// The value of `restore.snapshot` that stands for the snapshot from before the latest upgrade of Kubernetes.
+const BEFORE_UPGRADE: &str = "before-upgrade";
+
 /// A location with several snapshots.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Location<'a> {
@@ -24,8 +27,29 @@ pub(super) enum Location<'a> {
 }
 
 impl Location<'_> {
+    /// Like [`Self::list`], and also returns `snapshot`, with the name that [`BEFORE_UPGRADE`] stands for. `resource` is as for
+    /// [`Candidates::of`].
+    pub(super) async fn search(
+        self,
+        fleet: &Fleet,
+        (cluster, resource): (&str, Option<&str>),
+        snapshot: Option<&str>,
+    ) -> Result<(Stored, Option<String>), String> {
+        if snapshot != Some(BEFORE_UPGRADE) {
+            return Ok((self.list(fleet, cluster, snapshot).await?, snapshot.map(str::to_owned)));
+        }
+        let mut found = self.list(fleet, cluster, None).await?;
+        found.snapshots.retain(|it| it.1.before_upgrade.is_some() && it.1.cluster == cluster);
+        if found.snapshots.is_empty() {
+            return Err(self.lacks("from before an upgrade of Kubernetes"));
+        }
+        let newest =
+            Candidates::of(found.clone(), self, cluster, resource)?.verified.into_iter().next();
+        Ok((found, newest.map(|it| it.1.name)))
+    }
+
     /// Lists the snapshots among which `snapshot`, or else the newest snapshot of `cluster`, can be. Fails if a store cannot be read.
-    pub(super) async fn list(
+    async fn list(
         self,
         fleet: &Fleet,
         cluster: &str,
@@ -175,7 +199,7 @@ pub(super) fn named(found: Stored, name: &str) -> Result<Option<(String, Manifes
 }
 
 /// Formats an age in seconds with its two largest units. A negative age, from a clock that runs ahead, counts as zero.
-fn age(seconds: UnixSeconds) -> String {
+pub(super) fn age(seconds: UnixSeconds) -> String {
     let minutes = seconds.max(0) / 60;
     match (minutes / (24 * 60), minutes / 60 % 24, minutes % 60) {
         (0, 0, 0) => "less than a minute".to_owned(),

@@ -8,7 +8,7 @@ use planner::etcd::restore::{Foreign, Found, Origin, descendant_id, verified_sna
 use planner::etcd::state_directory;
 
 use super::confirmation::origin;
-use super::notices::{UNCERTAIN_KEYS, UNENCRYPTED, UNREADABLE};
+use super::notices::{HOLDS_API_SERVERS, UNCERTAIN_KEYS, UNENCRYPTED, UNREADABLE, before_upgrade};
 use super::secrets::{Secrets, missing_keys};
 use super::selection::Location;
 use super::verification::Verified;
@@ -19,6 +19,7 @@ impl Restore<'_, '_> {
     pub(super) async fn find(&mut self) -> Result<(), HostError> {
         // The step is repeated after a lost connection.
         self.notices.clear();
+        self.upgrade = None;
         let Verified { key, reply } = match self.requested.source.clone() {
             Source::Directory { path, snapshot } => {
                 self.in_location(Location::Directory(&path), snapshot.as_deref()).await?
@@ -59,6 +60,8 @@ impl Restore<'_, '_> {
         let known = self.known_clients();
         self.notify(UNREADABLE, missing_keys(&manifest, &known));
         self.warn_of_unreadable(&Secrets::of(&reply.secrets, &known));
+        self.notify(HOLDS_API_SERVERS, before_upgrade(&manifest));
+        self.upgrade.clone_from(&manifest.before_upgrade);
         Ok(origin(manifest))
     }
 

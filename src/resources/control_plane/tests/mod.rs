@@ -97,6 +97,22 @@ pub(crate) fn postponements() -> [Diagnostic; 2] {
     [postponement::warning(&work), postponement::moves_again("cp-2")]
 }
 
+/// Returns the diagnostics of plans that change the minor version.
+pub(crate) fn upgrade_diagnostics() -> Vec<Diagnostic> {
+    let gate = json!({"version": "1.35.4", "emulated_version": "1.34", "feature_gates": {"HPAScaleToZero": true}});
+    let [old, emulating, new] =
+        [json!({}), gate, json!({"version": "1.35.4"})].map(|it| applied(&it).0);
+    let api = r#"apiserver_requested_deprecated_apis{group="networking.k8s.io",removed_release="1.37",resource="servicecidrs",version="v1beta1"} 1"#;
+    let usage = crate::actions::control_plane::Usage {
+        deprecated_apis: vec![api.to_owned()],
+        kubelets: [("w1".to_owned(), "v1.33.9".to_owned())].into(),
+        silent: vec!["cp-2".to_owned()],
+    };
+    let plans = [(&old, &emulating), (&old, &new)].map(|it| upgrade::warnings(Some(it.0), it.1));
+    let found = plans.into_iter().chain([upgrade::in_use(&usage, 37)]).flatten();
+    found.chain([upgrade::no_way_back(36), upgrade::other_snapshot(36)]).collect()
+}
+
 /// Returns the configuration of a three-node control plane, with the overrides in `edit`.
 fn control_plane(edit: &Json) -> Json {
     let it = json!({

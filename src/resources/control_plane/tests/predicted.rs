@@ -253,7 +253,8 @@ async fn predicts_recovery() {
     let printed: Vec<_> = reported.diags.iter().map(Diagnostic::detail).collect();
     assert!(printed.iter().any(|it| it.contains(hint)), "{printed:?}");
     let reported = reported_with(Some(&json!({})), &json!({}), unreachable(&["b", "c"])).await;
-    assert!(reported.diags.is_empty() && reported.steps.is_empty(), "{reported:?}");
+    assert!(!reported.diags.has_errors() && reported.steps.is_empty(), "{reported:?}");
+    assert!(reported.diags.iter().all(|it| it.detail().contains("cannot reach b, c")));
     // A create restores the keys regardless of the content of etcd.
     let reported = reported_with(None, &from, PrivateState::default()).await;
     assert_eq!(reported.steps[..2], begin[1..], "{:?}", reported.steps);

@@ -220,10 +220,9 @@ async fn limits_version_step() {
         let version = |it: &str| json!({"version": it});
         check_change(version(from), version(to), "version", words).await;
     };
-    from_to("1.34.4", "1.34.3", "a downgrade to 1.34.3 is not supported").await;
-    from_to("1.35.0", "1.34.4", "a downgrade to 1.34.4 is not supported").await;
+    from_to("1.35.0", "1.34.4", "an API server has run as Kubernetes 1.35").await;
     from_to("1.34.4", "1.36.1", "upgrade to 1.35 before 1.36.1").await;
-    for to in ["1.34.5", "1.35.0"] {
+    for to in ["1.34.3", "1.34.5", "1.35.0"] {
         let found = plan_of(Some(&json!({})), &json!({"version": to})).await;
         assert!(!found.has_errors(), "{to}: {found:?}");
     }
@@ -314,7 +313,7 @@ async fn warns_of_missing_recipients_only_with_change() {
     assert_eq!(titles(Some(&none), &changed).await, expected);
     assert_eq!(titles(Some(&none), &none).await, [""; 0]);
     let unencrypted = edited(none, &json!({"encryption_at_rest": "none"}));
-    assert_eq!(titles(None, &unencrypted).await, [""; 0]);
+    assert_eq!(titles(None, &unencrypted).await, expected);
 }
 
 #[tokio::test]
@@ -364,5 +363,5 @@ async fn checks_known_values_early() {
     check(with(json!({"version": "1.33.1"})), "version", "this provider supports").await;
     check(json!({"nodes": "?", "shutdown_delay": "1h"}), "shutdown_delay", "10 minutes").await;
     check_change(json!({}), with(json!({"version": "1.36.1"})), "version", "upgrade to 1.35").await;
-    check_change(json!({}), with(json!({"version": "1.34.1"})), "version", "a downgrade").await;
+    check_change(json!({"version": "1.35.0"}), with(json!({})), "version", "has run as").await;
 }

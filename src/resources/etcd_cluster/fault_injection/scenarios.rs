@@ -50,6 +50,8 @@ scenarios! {
     installs_versions {
         installs_patch = scenario(&[of("3.6.14")], of("3.6.16"));
         installs_minor = scenario(&[of("3.5.33")], of("3.6.16"));
+        installs_lower_patch = scenario(&[of("3.6.16")], of("3.6.14"));
+        installs_lower_minor = scenario(&[of("3.7.1")], of("3.6.16"));
         // Forces a Raft snapshot first, because 3.7 cannot read the log entries of 3.5.
         installs_minor_without_old_log = scenario(&[of("3.5.33"), of("3.6.16")], of("3.7.1"));
     }

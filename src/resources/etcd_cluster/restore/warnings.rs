@@ -52,7 +52,12 @@ pub(in crate::resources::etcd_cluster) async fn preview(
     }
     let own = &inputs.run_config.own;
     let fleet = fleet(client, inputs.targets, own);
-    let notices = timeout(LOOKUP_TIMEOUT, request.preview(&fleet, &own.claim)).await;
+    let notices = timeout(LOOKUP_TIMEOUT, request.preview(&fleet, &own.claim)).await.map(|it| {
+        if it.is_found {
+            client.restores.announce(&own.claim.name, it.upgrade);
+        }
+        it.notices
+    });
     warnings(notices.unwrap_or_else(|_| {
         let line = format!(
             "The hosts did not find {} within {} s. The apply looks again",

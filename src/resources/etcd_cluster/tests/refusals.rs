@@ -198,8 +198,7 @@ async fn limits_version_step() {
         let version = |it: &str| json!({"version": it});
         check_change(version(from), version(to), "version", words).await;
     };
-    from_to("3.6.16", "3.6.15", "restore a snapshot instead").await;
-    from_to("3.7.1", "3.6.16", "restore a snapshot instead").await;
+    from_to("3.7.1", "3.5.35", "go back to 3.6 before 3.5.35").await;
     from_to("3.5.33", "3.7.1", "upgrade to 3.6 before 3.7.1").await;
     from_to("3.5.31", "3.6.16", "upgrade to 3.5.32 or later before 3.6.16").await;
     from_to("3.6.10", "3.7.1", "upgrade to 3.6.11 or later before 3.7.1").await;
@@ -307,7 +306,8 @@ async fn checks_known_values_early() {
     check(with(json!({"version": "3.6.13"})), "version", "use 3.6.14 or later").await;
     check(json!({"members": later("a b")}), "members", "needs 1, 3, 5 or 7 members").await;
     check(json!({"members": "?", "election_timeout": "60s"}), "election_timeout", "lower it").await;
-    check_change(json!({}), with(json!({"version": "3.6.15"})), "version", "restore").await;
+    let (newest, oldest) = (json!({"version": "3.7.1"}), with(json!({"version": "3.5.35"})));
+    check_change(newest, oldest, "version", "go back to 3.6").await;
     let owned = json!({"version": "?", "extra_args": ["--name=x"]});
     check(owned, "extra_args[0]", "the member's key in `members`").await;
     // Checks that depend on an unknown value are skipped.

@@ -34,6 +34,8 @@ pub struct Lap {
     pub writes: usize,
     /// The number of those that failed.
     pub failed: usize,
+    /// The number of acknowledged writes that a later write found missing, since the previous lap.
+    pub lost: usize,
     /// The time from the beginning of the lap to the beginning of the last write that failed.
     pub last_failure: f64,
     /// The error of that write.

@@ -15,9 +15,9 @@ use crate::paths;
 use crate::workspace::Workspace;
 
 /// The etcd versions that the lab has, each the latest of its minor.
-pub const VERSIONS: [&str; 3] = ["3.5.35", "3.6.16", "3.7.3"];
+pub const VERSIONS: [&str; 3] = ["3.5.35", "3.6.16", "3.7.4"];
 /// The version that most tests run.
-pub const VERSION: &str = VERSIONS[1];
+pub const VERSION: &str = VERSIONS[2];
 /// The usual three members, on the first three hosts.
 pub const ABC: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
 /// The argument that allows a destroy.

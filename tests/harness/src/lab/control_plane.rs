@@ -13,7 +13,10 @@ use crate::paths;
 use crate::processes::until_within;
 
 /// The version of Kubernetes that most tests run.
-pub const VERSION: &str = "1.34.4";
+pub const VERSION: &str = "1.37.3";
+
+/// A release of the minor version before [`VERSION`].
+pub const PREVIOUS: &str = "1.36.3";
 
 /// Timeout for readiness. Three hosts start at once on two cores.
 pub const LIMIT: Duration = Duration::from_mins(2);

@@ -44,6 +44,7 @@ pub fn pool() -> Value {
             "cgroup_driver": "cgroupfs",
             "eviction_hard": { "memory.available": "100Mi" },
             "config": {
+                "failCgroupV1": false,
                 "imageGCHighThresholdPercent": 100,
                 "mergeDefaultEvictionSettings": false,
                 "nodeStatusUpdateFrequency": "4s",

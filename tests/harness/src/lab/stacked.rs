@@ -125,6 +125,17 @@ provider "ha" {{
     /// Configures the module on these hosts, under their host names, and installs it. `lost` lists the hosts for `lost_hosts`, and `more`
     /// has further arguments of the module.
     pub fn configure(&self, hosts: &[usize], lost: &[usize], more: &str) {
+        self.configure_versions([ETCD, VERSION], hosts, lost, more);
+    }
+
+    /// Like [`Self::configure`], with these versions of etcd and Kubernetes.
+    pub fn configure_versions(
+        &self,
+        [etcd, kubernetes]: [&str; 2],
+        hosts: &[usize],
+        lost: &[usize],
+        more: &str,
+    ) {
         let lab = self.lab();
         let host = |it: &usize| format!("h{it} = {{ address = \"{}\" }}", lab.address(*it));
         let hosts = hosts.iter().map(host).collect::<Vec<_>>().join(", ");
@@ -140,8 +151,8 @@ module "control_plane" {{
   source = "{}"
 
   name               = "prod"
-  etcd_version       = "{ETCD}"
-  kubernetes_version = "{VERSION}"
+  etcd_version       = "{etcd}"
+  kubernetes_version = "{kubernetes}"
   endpoint           = "{virtual_ip}:6443"
 
   hosts                      = local.hosts

@@ -11,7 +11,6 @@ use std::path::Path;
 
 use harness::bind::Bind;
 use harness::engine::Engine;
-use harness::lab::control_plane::VERSION;
 use harness::lab::program::run;
 use harness::paths;
 use serde_json::{Value, json};
@@ -23,6 +22,8 @@ use crate::examples::example;
 const COMMIT: &str = "4156378d";
 /// The configuration and the fixtures of that commit.
 const DIRECTORY: &str = "tests/fixtures/released/4156378d";
+/// The version of Kubernetes in that configuration.
+const VERSION: &str = "1.34.4";
 const HOSTS: [(&str, usize); 2] = [("a", 0), ("w1", 1)];
 /// The services that an update of the provider must not restart, with their hosts.
 const SERVICES: [(usize, &str); 8] = [
@@ -47,6 +48,8 @@ fn updates_provider_without_drain_or_restart() {
     let released = run(&paths::script("released-binaries"), &[COMMIT, "agents"]).unwrap();
     let released = Path::new(released.trim());
     let (Some(mut on), Some(bind)) = (hosts(Engine::Terraform, 2), Bind::start()) else { return };
+    on.control_plane.offer(VERSION);
+    on.control_plane.offer_of("node", VERSION);
     let at = &mut on.control_plane.on.at;
     let (agents, archive) = (at.path("agents"), at.path("images.tar"));
     at.environment.push(("HA_AGENT_DIRECTORY".to_owned(), agents));

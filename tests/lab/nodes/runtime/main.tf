@@ -47,8 +47,8 @@ module "control_plane" {
   source = "../../../../modules/control-plane"
 
   name               = "cluster"
-  etcd_version       = "3.6.16"
-  kubernetes_version = "1.34.4"
+  etcd_version       = "3.7.4"
+  kubernetes_version = "1.37.3"
   endpoint           = "${one(values(var.hosts))}:6443"
 
   hosts               = { for name, address in var.hosts : name => { address = address } }

@@ -22,6 +22,7 @@ pub(in crate::control_plane) fn spec(names: &str, version: &str) -> Spec {
             "1.36" => Version::new(36, 3),
             _ => version.parse().unwrap(),
         },
+        emulated: None,
         endpoint: "api.example.test:6443".parse().unwrap(),
         etcd: Etcd {
             endpoints: ["https://198.51.100.1:2379", "https://192.0.2.2:2379"]

@@ -94,10 +94,15 @@ impl World {
                     self.version = match minor {
                         34 if rng.one_in(8) => Version::new(36, 3),
                         34 if patch == 4 && rng.one_in(2) => Version::new(34, 5),
+                        34 if patch == 5 && rng.one_in(2) => Version::new(34, 4),
                         34 => Version::new(35, 4),
+                        35 if rng.one_in(2) => Version::new(34, 4),
                         35 => Version::new(36, 3),
+                        _ if self.emulated.is_some() && rng.one_in(2) => Version::new(35, 4),
                         _ => self.version,
                     };
+                    let emulates = minor < self.version.minor && rng.one_in(2);
+                    self.emulated = emulates.then_some(self.version.minor - 1);
                 }
                 _ => {
                     let which = rng.below(4);
@@ -129,7 +134,8 @@ impl World {
             self.members = self.locations.values().map(|at| 1 << at).sum();
         }
         self.past.extend(self.locations.iter().map(|(key, at)| (*key, *at)));
-        self.desired = wanted(&self.locations, self.version, self.members);
+        let desired = wanted(&self.locations, self.version, self.members);
+        self.desired = desired.edited(|it| it.emulated = self.emulated);
         for machine in &mut self.machines {
             if let Owner::Ours { is_current } = &mut machine.facts.owner {
                 *is_current = false;
@@ -208,7 +214,20 @@ impl World {
             Refusal::Failed(names) => {
                 names.keys().any(|it| self.machines[self.at(it)].bad.is_some())
             }
-            Refusal::Version(fault) => matches!(fault, VersionError::SkipsMinor { .. }),
+            Refusal::Version(VersionError::Irreversible { written, wanted }) => {
+                let has_it = |it: &super::world::Machine| {
+                    it.processes[0].on_disk.is_some_and(|it| *wanted < it.minor)
+                };
+                let is_serving = |at: &usize| self.serves(*at, Component::ApiServer);
+                let is_unproven = self.is_waiting() || !self.locations.values().any(is_serving);
+                wanted < written && (is_unproven || self.machines.iter().any(has_it))
+            }
+            Refusal::Version(fault) => matches!(
+                fault,
+                VersionError::SkipsMinor { .. }
+                    | VersionError::SkipsEmulated { .. }
+                    | VersionError::Lower { .. }
+            ),
             Refusal::KeysLost => {
                 self.recovery.is_none() && !all().any(|at| self.is_visible(at) && begun(&at))
             }

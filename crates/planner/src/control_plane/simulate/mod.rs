@@ -133,6 +133,7 @@ fn calm(
 ) -> Result<Result<&'static str, Refusal>, String> {
     let (mut ends, mut has_postponed) = (Vec::new(), false);
     for _ in 0..CALM_RUNS {
+        let has_hang = world.machines.iter().flat_map(|it| &it.processes).any(|it| it.hangs);
         match run(world, rng, &mut 0, planner)? {
             End::Done => {
                 world.check_converged()?;
@@ -149,6 +150,8 @@ fn calm(
             End::Refused(refusal) if world.explains(&refusal) => {
                 return Ok(if world.is_final(&refusal) { Ok("refused") } else { Err(refusal) });
             }
+            // A process that hangs since an earlier fault makes the run roll back its node. That ends the hang.
+            End::Refused(Refusal::Failed(_)) if has_hang => ends.push("rolled back".to_owned()),
             End::Refused(refusal) => return Err(format!("refused without reason: {refusal}")),
             End::NoEffect(step) => ends.push(format!("no effect of: {step}")),
             End::TimedOut(reason) => ends.push(format!("out of time: {reason}")),

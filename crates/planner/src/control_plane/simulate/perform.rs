@@ -46,9 +46,10 @@ impl World {
             }
             Step::ShareKeyring { .. } | Step::RotateKeys { .. } => unreachable!("no spec rotates"),
             Step::UpdateProxy { .. } => unreachable!("every spec has the direct route"),
-            Step::Recover { .. } | Step::StoreBundle { .. } | Step::ForgetBundle { .. } => {
-                self.keep(step, hosts);
-            }
+            Step::Recover { .. }
+            | Step::RecordMinor { .. }
+            | Step::StoreBundle { .. }
+            | Step::ForgetBundle { .. } => self.keep(step, hosts),
             Step::IssueCertificates { hosts: names } => {
                 let keys = self.keys();
                 for at in hosts(self, names) {
@@ -74,13 +75,13 @@ impl World {
             }
             Step::Begin { hosts: names } => {
                 for at in hosts(self, names) {
-                    self.machines[at].facts.is_begun = true;
+                    self.note_start(at);
                     self.start(at, Component::ApiServer);
                 }
             }
             Step::Join { hosts: names } => {
                 for at in hosts(self, names) {
-                    self.machines[at].facts.is_begun = true;
+                    self.note_start(at);
                     if is_whole {
                         self.start(at, Component::ApiServer);
                     }
@@ -130,7 +131,7 @@ impl World {
         keys.unwrap_or_else(|| KeysId(self.id().to_string()))
     }
 
-    /// Performs the steps that restore keys from a recovery bundle, or store or remove a bundle.
+    /// Performs the steps that restore keys from a recovery bundle, store or remove a bundle, or record the minor version.
     fn keep(&mut self, step: &Step, seen: impl Fn(&Self, &[Name]) -> Vec<usize>) {
         match step {
             Step::Recover { hosts } => {
@@ -145,6 +146,11 @@ impl World {
                     self.machines[at].facts.bundle = bundle.clone();
                 }
             }
+            Step::RecordMinor { hosts, minor, .. } => {
+                for at in seen(self, hosts) {
+                    self.machines[at].facts.minors.recorded = Some(*minor);
+                }
+            }
             Step::ForgetBundle { hosts } => {
                 for at in seen(self, hosts) {
                     self.machines[at].facts.bundle = StoredBundle::Absent;
@@ -152,6 +158,13 @@ impl World {
             }
             _ => {}
         }
+    }
+
+    fn note_start(&mut self, at: usize) {
+        let machine = &mut self.machines[at];
+        let minors = &mut machine.facts.minors;
+        minors.recorded = minors.recorded.max(machine.processes[0].on_disk.map(|it| it.minor));
+        machine.facts.is_begun = true;
     }
 
     fn put(&mut self, at: usize, components: &[Component], version: Version) {
@@ -231,12 +244,20 @@ impl World {
                 let at = self.at(host);
                 let machine = &self.machines[at];
                 ensure(machine.facts.installed.contains(version), "has no program")?;
-                let runs = machine.processes.iter().filter_map(|it| it.running);
-                let is_lower = runs.into_iter().any(|it| *version < it.version);
-                let is_back = is_lower && components.contains(&Component::ApiServer);
-                ensure(!is_back || !self.is_whole(), "goes back")?;
                 self.may_stop(at, components)?;
-                self.fits(at, components, *version)
+                self.fits(at, components, *version)?;
+                if components.contains(&Component::ApiServer) && self.is_whole() {
+                    self.may_serve_as(self.desired.minor_of(*version), at)?;
+                    let is_ahead = |it: &Component| {
+                        let running = machine.processes[*it as usize].running;
+                        !components.contains(it) && running.is_some_and(|it| *version < it.version)
+                    };
+                    ensure(
+                        !Component::ALL.iter().any(is_ahead),
+                        "goes back before its controllers",
+                    )?;
+                }
+                Ok(())
             }
             Step::Rollback { host, version } => {
                 let at = self.at(host);
@@ -335,6 +356,19 @@ impl World {
         }
         let is_done = |at: usize| matches!(self.machines[at].facts.owner, Owner::Ours { .. });
         self.is_known || (0..self.machines.len()).any(is_done)
+    }
+
+    /// Checks that the API server on a machine may act as this minor version: it must not go back, and the other nodes must know.
+    fn may_serve_as(&self, minor: u16, at: usize) -> Result<(), String> {
+        if self.machines[at].processes[0].running.is_some_and(|it| minor < it.minor) {
+            return Err("acts as an earlier minor version".to_owned());
+        }
+        let nodes = self.locations.values().filter(|it| self.is_visible(**it));
+        let mut recorded = nodes.filter_map(|it| self.machines[*it].facts.minors.recorded);
+        if recorded.any(|it| it < minor) {
+            return Err("acts as a minor version that a node has not recorded".to_owned());
+        }
+        Ok(())
     }
 
     /// Checks the version skew that would result from the step.

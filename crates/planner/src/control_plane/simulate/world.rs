@@ -13,6 +13,8 @@ use crate::name::Name;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Conf {
     pub(super) version: Version,
+    /// The minor version as which the process acts.
+    pub(super) minor: u16,
     pub(super) flavour: u8,
     /// The etcd members of an API server. The other components have none.
     pub(super) members: Members,
@@ -57,6 +59,7 @@ pub(super) struct World {
     /// The pairs of node key and machine that are in the state or in the records.
     pub(super) past: BTreeSet<(u8, usize)>,
     pub(super) version: Version,
+    pub(super) emulated: Option<u16>,
     /// The desired settings of each component.
     pub(super) flavours: [u8; 3],
     pub(super) desired: Desired,
@@ -133,6 +136,7 @@ impl World {
             past: locations.iter().map(|(key, at)| (*key, *at)).collect(),
             locations,
             version,
+            emulated: None,
             flavours: [0; 3],
             desired,
             members: EXTERNAL,
@@ -157,7 +161,8 @@ impl World {
 
     pub(super) fn conf(&self, component: Component, version: Version) -> Conf {
         let members = if component == Component::ApiServer { self.members } else { 0 };
-        Conf { version, flavour: self.flavours[component as usize], members }
+        let minor = self.desired.minor_of(version);
+        Conf { version, minor, flavour: self.flavours[component as usize], members }
     }
 
     /// Returns true if the component runs and has to restart.
@@ -291,7 +296,8 @@ impl World {
     fn seen(&self, at: usize, key: u8) -> Node {
         let settings = |component: Component, conf: Conf| Settings {
             version: conf.version,
-            is_current: conf.flavour == self.flavours[component as usize],
+            is_current: conf.flavour == self.flavours[component as usize]
+                && conf.minor == self.desired.minor_of(conf.version),
         };
         if !self.is_visible(at) {
             let last = self.last.get(&(key, at)).copied();
@@ -313,6 +319,8 @@ impl World {
         }
         let server = machine.processes[0].running;
         facts.etcd_servers = server.map(|it| endpoints(it.members));
+        facts.minors.running = server.map(|it| it.minor);
+        facts.minors.on_disk = machine.processes[0].on_disk.map(|it| it.minor);
         facts.socket = server.map(|_| socket(at));
         facts.previous = machine.before.and_then(|it| it[0]).map(|it| it.version);
         Node::Seen(Box::new(facts))

@@ -130,6 +130,7 @@ impl World {
                 revision: 1,
                 db_size: 1,
                 db_size_in_use: 1,
+                storage: crate::etcd::Storage::default(),
             }),
         };
         let cluster = quorate.map(|id| Cluster {

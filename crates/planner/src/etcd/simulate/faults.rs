@@ -125,6 +125,10 @@ impl World {
                 (6, ..) => {
                     self.version = match self.version.minor {
                         5 if rng.one_in(2) => Version::new(6, 16),
+                        6 if self.known.is_some() && rng.one_in(3) => {
+                            [Version::new(6, 15), Version::new(5, 35)][rng.below(2)]
+                        }
+                        7 => Version::new(6, 16),
                         6 if self.version.patch == 16 => Version::new(6, 17),
                         6 if self.known.is_some() => Version::new(7, 1),
                         _ => self.version,
@@ -258,7 +262,9 @@ impl World {
                 !self.locations.values().any(|it| voters(it.0))
             }
             Refusal::EvenStart(_) => self.locations.len().is_multiple_of(2),
-            Refusal::Version(fault) => matches!(fault, VersionError::SkipsMinor { .. }),
+            Refusal::Version(fault) => {
+                matches!(fault, VersionError::SkipsMinor { .. } | VersionError::Lower { .. })
+            }
             Refusal::ForeignData { name } => !self.is_listed(self.at(name)),
             Refusal::AddressTaken { .. } | Refusal::OneOfTwoMoves(_) => true,
             Refusal::OtherAddressFirst { .. } => ring.is_none(),

@@ -7,8 +7,10 @@
 
 mod bugs;
 mod faults;
+mod judge;
 mod observation;
 mod perform;
+mod versions;
 mod world;
 
 use std::collections::BTreeSet;

@@ -80,6 +80,7 @@ impl World {
                 revision: 1,
                 db_size: if is_full { MAX_QUOTA } else { 1 },
                 db_size_in_use: 1,
+                storage: ring.versions.reported_by(peer.id, it.version),
             };
             Member {
                 id: peer.id,

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::LazyLock;
 
+use super::versions::Versions;
+
 use super::super::notation::{fresh, spec};
 use super::super::*;
 
@@ -60,6 +62,7 @@ pub(super) struct Ring {
     pub(super) full: Option<MemberId>,
     /// True if there is history to compact.
     pub(super) has_history: bool,
+    pub(super) versions: Versions,
 }
 
 /// The machine index and address of each key.
@@ -262,6 +265,8 @@ impl World {
         }
         let listed = self.ring_of(at);
         let is_spoilt = listed.is_some_and(|(ring, id)| self.rings[ring].spoilt.contains(&id));
+        let is_spoilt = is_spoilt
+            || self.machines[at].on_disk.is_some_and(|it| !self.reads_data(at, it.version));
         let machine = &mut self.machines[at];
         machine.running = machine.on_disk;
         machine.opened = machine.running.map(|it| it.version).or(machine.opened);
@@ -318,6 +323,7 @@ impl World {
             spoilt,
             full,
             has_history,
+            versions: Versions::default(),
         });
         self.rings.len() - 1
     }
@@ -344,6 +350,7 @@ impl World {
             }
         }
         let Some(ring) = living else { return };
+        self.follow_versions(ring);
         let (mut names, mut fit) = (Vec::new(), Vec::new());
         for peer in &self.rings[ring].peers {
             if self.is_active(ring, peer.id) {

@@ -54,6 +54,7 @@ impl Node {
                 registry: "registry.k8s.io".to_owned(),
             },
             cluster: ClusterSettings {
+                emulated: None,
                 name: "prod".to_owned(),
                 version,
                 endpoint: "10.77.0.200:6443".to_owned(),

@@ -172,6 +172,7 @@ impl Fleet {
             (name.clone(), NodeFacts { is_alive: self.is_alive(it), ..it.clone() })
         });
         let cluster = Cluster {
+            emulated: None,
             version: self.desired.version,
             free_ranges: 100,
             objects: Progress::Done,

@@ -1,0 +1,68 @@
+//! The snapshot before a minor upgrade, and the questions that the plan of such an upgrade asks the API servers.
+
+use std::collections::BTreeMap;
+
+use clients::kubernetes::Api;
+use formats::backup::Upgrade;
+use host::HostError;
+use planner::control_plane::readiness::DEPRECATED_APIS;
+use planner::node_pool::node::Node;
+
+use super::api_server::credentials;
+use super::{Access, ControlPlane};
+use crate::actions::backup::take_before_upgrade;
+use crate::engine::{Fleet, chain};
+
+/// The use of a cluster, as its API servers report it.
+#[derive(Debug, Default)]
+pub struct Usage {
+    /// The samples of [`DEPRECATED_APIS`] from all API servers.
+    pub deprecated_apis: Vec<String>,
+    /// The version of each node's kubelet, by the name of the node.
+    pub kubelets: BTreeMap<String, String>,
+    /// The nodes of the control plane whose API servers did not answer.
+    pub silent: Vec<String>,
+}
+
+/// Asks every API server, because each one counts only its own requests.
+pub async fn usage(fleet: &Fleet, access: &Access) -> Usage {
+    let answers = fleet.observe(async |key, host| {
+        let failed = |error| HostError::Failed {
+            host: host.name().clone(),
+            call: "read the metrics and the nodes".to_owned(),
+            reason: chain(&error),
+        };
+        let (server, credentials) = (access.nodes[&key], credentials(&host, &access.name).await?);
+        let stream = host.forward(&server.to_string()).await?;
+        let api = Api::open(stream, server.ip(), &credentials).await.map_err(failed)?;
+        tokio::try_join!(api.metric(DEPRECATED_APIS), api.list::<Node>("/api/v1/nodes", ""))
+            .map_err(failed)
+    });
+    let mut found = Usage::default();
+    for (key, answer) in answers.await {
+        let Ok((samples, nodes)) = answer else {
+            found.silent.push(key);
+            continue;
+        };
+        found.deprecated_apis.extend(samples);
+        found
+            .kubelets
+            .extend(nodes.iter().map(|it| (it.name().to_owned(), it.kubelet_version().to_owned())));
+    }
+    found
+}
+
+impl ControlPlane<'_> {
+    /// Takes a snapshot with each backup of etcd, and releases the locks on the etcd hosts.
+    pub(super) async fn back_up_before_upgrade(
+        &mut self,
+        from_minor: u16,
+    ) -> Result<(), HostError> {
+        let upgrade =
+            Upgrade { control_plane: self.run_config.desired.name.to_string(), from_minor };
+        let taken =
+            take_before_upgrade(self.etcd, self.run_config.etcd.name.as_str(), &upgrade).await;
+        self.etcd.release().await;
+        taken
+    }
+}

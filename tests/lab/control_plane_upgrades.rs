@@ -1,0 +1,35 @@
+//! The way back from a completed upgrade, on a host with systemd.
+
+use harness::engine::Engine;
+use harness::lab::cluster::VERSION as ETCD;
+use harness::lab::control_plane::{PREVIOUS, VERSION};
+use harness::lab::stacked::{BACKUP, Stacked};
+
+const RESTORE: &str = r#"restore = { generation = 1, directory = "/srv/etcd", snapshot = "before-upgrade", discard_current_data = true }"#;
+
+#[test]
+#[ignore = "minutes: run by `make soak`"]
+fn keeps_newer_components_stopped_after_restore_and_reboot() {
+    let Some(on) = Stacked::new(Engine::Tofu, 1) else { return };
+    let configure = |version: &str, more: &str| {
+        on.env.control_plane.offer(version);
+        on.configure_versions([ETCD, version], &[0], &[], &format!("{BACKUP}\n{more}"));
+    };
+    let shown = |property: &str| {
+        harness::binaries::COMPONENTS.map(|it| on.env.control_plane.shown(0, it, property))
+    };
+    for version in [PREVIOUS, VERSION] {
+        configure(version, "");
+        on.at().apply();
+    }
+
+    configure(PREVIOUS, RESTORE);
+    let target = "-target=module.control_plane.ha_etcd_cluster.this";
+    on.at().run(&["apply", "-auto-approve", target]).succeeds().prints("undo an upgrade");
+    on.lab().reboot(0);
+    assert_eq!(shown("ActiveState"), ["inactive"; 3]);
+
+    on.at().apply_until_clean();
+    assert!(shown("ExecStart").iter().all(|it| it.contains(PREVIOUS)));
+    assert_eq!([shown("ActiveState"), shown("UnitFileState")], [["active"; 3], ["enabled"; 3]]);
+}
