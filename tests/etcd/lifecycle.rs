@@ -124,8 +124,9 @@ fn reports_lost_quorum(on: &Local) {
             .unwrap();
     assert!(record.contains("\"lost_hosts\": [\n      \"c\""), "{record}");
     signal(on, &["b", "c"], Signal::CONT);
-    let is_well = || !on.plan().has("Warning: etcd cluster");
-    assert!((0..30).any(|_| is_well()), "the quorum does not come back");
+    let is_about_cluster = |it: &String| it.starts_with("etcd cluster");
+    let is_well = || !on.plan().warnings().iter().any(is_about_cluster);
+    assert!((0..30).any(|_| is_well()), "the quorum does not come back: {}", on.plan().text);
     on.plan_is_empty();
     on.destroy();
 }

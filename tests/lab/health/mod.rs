@@ -112,12 +112,6 @@ pub(crate) fn status(at: &Workspace) -> Run {
     Run::new("status", &command.output().unwrap())
 }
 
-/// Returns true for any warning except the two about the way in which the test runs Terraform.
-fn has_warning(plan: &Run) -> bool {
-    let mut titles = plan.text.lines().filter_map(|it| it.strip_prefix("Warning: "));
-    titles.any(|it| !it.starts_with("Deprecated flag") && !it.starts_with("Provider development"))
-}
-
 fn number(host: &str) -> usize {
     HOSTS.iter().find(|it| it.0 == host).unwrap().1
 }
@@ -211,8 +205,9 @@ impl<'a> Cluster<'a> {
     /// Waits for a plan without changes and without warnings. Other layers may need a moment to notice a repair.
     #[track_caller]
     fn becomes_clean(&self) {
-        let plan = self.plan_until(|it| it.code == Some(0) && !has_warning(it)).plans_nothing();
-        assert!(!has_warning(&plan), "{}", plan.text);
+        let plan =
+            self.plan_until(|it| it.code == Some(0) && it.warnings().is_empty()).plans_nothing();
+        assert!(plan.warnings().is_empty(), "{}", plan.text);
     }
 
     fn plan_until(&self, is_wanted: impl Fn(&Run) -> bool) -> Run {
