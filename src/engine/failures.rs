@@ -73,6 +73,21 @@ pub fn causes(errors: &BTreeMap<String, HostError>) -> String {
     CommonCause::clauses(&all_unusable(errors))
 }
 
+/// The errors of several hosts, as the source of one error about their resource.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", causes(.0))]
+pub struct AllFailed(pub BTreeMap<String, HostError>);
+
+/// Returns the causes that the message of this error states.
+pub fn stated_causes(error: &HostError) -> Vec<String> {
+    if let HostError::Unreachable { source, .. } = error
+        && let Some(AllFailed(errors)) = source.downcast_ref()
+    {
+        return errors.values().flat_map(stated_causes).collect();
+    }
+    vec![unusable(error).cause]
+}
+
 /// Formats an error and its sources on one line, separated by colons.
 pub fn chain(error: &dyn std::error::Error) -> String {
     let sources = std::iter::successors(Some(error), |it| (*it).source());

@@ -30,7 +30,9 @@ pub use self::approved::ApprovedChanges;
 pub use self::backoff::Backoff;
 pub use self::cluster_lock::{Attempt, CLUSTER_LOCK, ClusterLock, MAINTENANCE_UNIT};
 pub use self::converge::{Converged, Performed, Run, converge};
-pub use self::failures::{Failures, all_unusable, causes, chain, unusable};
+pub use self::failures::{
+    AllFailed, Failures, all_unusable, causes, chain, stated_causes, unusable,
+};
 pub use self::fleet::{Answers, Fleet, most_severe};
 pub use self::poll::{poll, poll_until};
 pub use self::step_plan::{End, StepPlan, plan_lines, steps_of};

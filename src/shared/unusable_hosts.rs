@@ -7,7 +7,7 @@ use planner::health::{CommonCause, Unusable};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 
 use crate::actions::shown_key;
-use crate::engine::unusable;
+use crate::engine::stated_causes;
 
 /// The failures of hosts, by fleet key.
 pub(crate) type UnusableHosts = BTreeMap<String, Unusable>;
@@ -33,8 +33,8 @@ pub(crate) fn with_causes(
     stated: Option<&HostError>,
     failures: &UnusableHosts,
 ) -> Diagnostic {
-    let (stated, mut causes) = (stated.map(|it| unusable(it).cause), group(failures));
-    causes.retain(|it| Some(&it.reason.cause) != stated.as_ref());
+    let (stated, mut causes) = (stated.map(stated_causes).unwrap_or_default(), group(failures));
+    causes.retain(|it| !stated.contains(&it.reason.cause));
     let paragraph = |it: &CommonCause| format!("{} cannot be used: {}.", it.names(), it.reason);
     causes.iter().fold(error, |error, it| error.hint(&paragraph(it)))
 }

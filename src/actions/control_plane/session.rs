@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 
 use super::{ADMINISTRATORS, Access, KIND, issue};
 use crate::actions::recorded;
-use crate::engine::{Fleet, causes, chain};
+use crate::engine::{AllFailed, Fleet, causes, chain};
 
 /// The lifetime of a connection's client certificate. Its private key stays in this process.
 const LIFETIME: Duration = Duration::from_hours(1);
@@ -76,7 +76,7 @@ impl Session {
             .await
             .map_err(|it| HostError::Unreachable {
                 host: self.called.clone(),
-                source: causes(&it).into(),
+                source: AllFailed(it).into(),
             })?
             .applied;
         let applied: Applied = serde_json::from_value(Value::Object(applied))
