@@ -5,15 +5,17 @@ use harness::lab::cluster::VERSION as ETCD;
 use harness::lab::control_plane::{PREVIOUS, VERSION};
 use harness::lab::stacked::{BACKUP, Stacked};
 
+/// The second host is only a load balancer, because a virtual IP needs two.
+const ROLES: &str = "etcd_members = [\"h0\"]\ncontrol_plane_nodes = [\"h0\"]";
 const RESTORE: &str = r#"restore = { generation = 1, directory = "/srv/etcd", snapshot = "before-upgrade", discard_current_data = true }"#;
 
 #[test]
 #[ignore = "minutes: run by `make soak`"]
 fn keeps_newer_components_stopped_after_restore_and_reboot() {
-    let Some(on) = Stacked::new(Engine::Tofu, 1) else { return };
+    let Some(on) = Stacked::new(Engine::Tofu, 2) else { return };
     let configure = |version: &str, more: &str| {
         on.env.control_plane.offer(version);
-        on.configure_versions([ETCD, version], &[0], &[], &format!("{BACKUP}\n{more}"));
+        on.configure_versions([ETCD, version], &[0, 1], &[], &format!("{ROLES}\n{BACKUP}\n{more}"));
     };
     let shown = |property: &str| {
         harness::binaries::COMPONENTS.map(|it| on.env.control_plane.shown(0, it, property))
