@@ -36,7 +36,7 @@ const MIGRATE: Command = Command {
 /// `OPEN_MAX` of macOS, above which it may refuse a limit of open files.
 const MAX_OPEN_FILES: u64 = 10_240;
 
-/// Raises the soft limit of open files, which is 256 on macOS. Each host takes one descriptor, or several with a proxy command.
+/// Raises the soft limit of open files, usually 256 on macOS and 1024 on Linux. A host takes one, or several with a proxy command.
 fn raise_open_file_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     let wanted = limit.maximum.unwrap_or(MAX_OPEN_FILES).min(MAX_OPEN_FILES);
@@ -48,9 +48,7 @@ fn raise_open_file_limit() {
 }
 
 fn main() -> ExitCode {
-    if cfg!(target_os = "macos") {
-        raise_open_file_limit();
-    }
+    raise_open_file_limit();
     run_with_commands(&ABOUT, &[STATUS, SUPPORT, MIGRATE], |lifecycle| {
         Service::new(registry(), lifecycle)
     })

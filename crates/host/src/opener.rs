@@ -12,7 +12,7 @@ use crate::connect::{ConnectError, Connector, Stream};
 use crate::retry_delay::Patience;
 use crate::{Binaries, Host, Target, Transport, WaitPolicy, local, ssh};
 
-/// The settings that all connections of a pool share. Clones share the agent binaries.
+/// The settings that all connections of a pool share. Clones share the agent binaries and the sessions with bastions.
 #[derive(Clone, Debug)]
 pub(crate) struct Opener {
     pub(crate) caller: String,
@@ -20,11 +20,18 @@ pub(crate) struct Opener {
     pub(crate) connectors: HashMap<String, Arc<dyn Connector>>,
     directory: Option<PathBuf>,
     agents: Arc<OnceLock<Result<Binaries, String>>>,
+    bastions: Arc<ssh::Bastions>,
 }
 
 impl Opener {
     pub(crate) fn new(caller: String, directory: Option<PathBuf>) -> Self {
-        Self { caller, connectors: HashMap::new(), directory, agents: Arc::default() }
+        Self {
+            caller,
+            connectors: HashMap::new(),
+            directory,
+            agents: Arc::default(),
+            bastions: Arc::default(),
+        }
     }
 
     /// Returns the agent binaries. They are loaded once, on first use.
@@ -87,7 +94,8 @@ impl Opener {
                     (stream, key)
                 } else {
                     let limit = patience.dial_limit(target.connection.connect_timeout);
-                    let opened = ssh::open_within(target, self.agents()?, limit).await?;
+                    let opened =
+                        ssh::open_within(target, self.agents()?, &self.bastions, limit).await?;
                     (opened.stream, Some(opened.host_key))
                 }
             }

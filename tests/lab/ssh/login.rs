@@ -17,14 +17,14 @@ use super::{
 };
 
 /// An ssh-agent with keys, which is killed on drop.
-struct SshAgent {
+pub(super) struct SshAgent {
     process: Child,
     socket: PathBuf,
     _directory: TempDir,
 }
 
 impl SshAgent {
-    fn with(keys: &[&Path]) -> Self {
+    pub(super) fn with(keys: &[&Path]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let socket = directory.path().join("socket");
         let mut command = Command::new("ssh-agent");
@@ -39,7 +39,7 @@ impl SshAgent {
         Self { process, socket, _directory: directory }
     }
 
-    fn key(&self, only: Option<&str>) -> Key {
+    pub(super) fn key(&self, only: Option<&str>) -> Key {
         Key::Agent { socket: self.socket.clone(), key: only.map(String::from) }
     }
 }

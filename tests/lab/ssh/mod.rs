@@ -3,6 +3,7 @@
 mod bastions;
 mod known_hosts;
 mod login;
+mod many_hosts;
 mod proxy_command;
 mod starts;
 

@@ -7,7 +7,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use formats::text::{decode, decode_lossy};
 use russh::client::AuthResult;
@@ -19,8 +19,10 @@ use russh::keys::{
     PublicKey as RusshPublicKey,
 };
 use russh::{AgentAuthError, MethodSet, Signer};
+use rustix::process::{Resource, getrlimit};
 use secrecy::SecretString;
 use tokio::net::UnixStream;
+use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use super::error::SshError;
@@ -29,6 +31,12 @@ use super::rsa::RsaKey;
 use super::session::{End, Session};
 use super::text::key_lines;
 use super::{Connection, Identities, Key, private_key};
+
+/// Limits the logins that use an ssh-agent at the same time. Each takes an open file, and ssh-agent queues only 128 connections.
+static AGENT_LOGINS: LazyLock<Semaphore> = LazyLock::new(|| {
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    Semaphore::new((files / 16).clamp(4, 64).try_into().unwrap_or(4))
+});
 
 /// A loaded private key or an ssh-agent to log in with, and an optional certificate.
 pub(super) enum Credentials {
@@ -237,6 +245,7 @@ async fn by_agent(
     certificate: Option<&Certificate>,
 ) -> Result<(), SshError> {
     let failed = |source| SshError::AgentSocket { socket: socket.to_owned(), source };
+    let _turn = AGENT_LOGINS.acquire().await;
     let mut agent = AgentClient::connect(UnixStream::connect(socket).await.map_err(failed)?);
     if let Some(binding) = session.handle.agent_session_binding() {
         // Some ssh-agents only sign for a verified destination. Others do not support session binding, so ignore errors.

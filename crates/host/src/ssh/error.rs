@@ -4,6 +4,7 @@ use std::error::Error;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use russh::ChannelOpenFailure;
@@ -15,11 +16,11 @@ use crate::hello::Noisy;
 use crate::{Cause, ConnectError};
 
 /// An SSH error together with the hop at which it occurred.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct At {
     /// `ops@10.0.0.1`, or `bastion ops@jump:2222`.
     pub(super) hop: String,
-    pub(super) error: Box<SshError>,
+    pub(super) error: Arc<SshError>,
 }
 
 /// A failure at one hop. Text from the host is truncated, stripped of control characters, and formatted with `printed`.
@@ -402,7 +403,7 @@ mod tests {
     #[test]
     fn prints_causes() {
         let error =
-            At { hop: "h".to_owned(), error: Box::new(russh::Error::WrongServerSig.into()) };
+            At { hop: "h".to_owned(), error: Arc::new(russh::Error::WrongServerSig.into()) };
         assert_eq!(error.source().unwrap().to_string(), "Wrong server signature");
     }
 

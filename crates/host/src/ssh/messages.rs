@@ -22,7 +22,7 @@ const OTHER: &str =
 
 /// Returns one example of each connection error.
 pub fn all() -> Vec<ConnectError> {
-    let at = |error| At { hop: "ops@10.0.0.11".to_owned(), error: Box::new(error) };
+    let at = |error| At { hop: "ops@10.0.0.11".to_owned(), error: std::sync::Arc::new(error) };
     [on_this_machine(), while_connecting(), host_keys(), on_the_host()]
         .into_iter()
         .flatten()

@@ -1,6 +1,7 @@
 //! The SSH transport: connects, verifies the host key, logs in, installs and starts the agent, and returns its stdin and stdout.
 //!
-//! Reading order: `session` connects hop by hop. For each hop, `wire` carries the bytes, `host_key` verifies the server against
+//! Reading order: `session` connects hop by hop, and `bastions` limits the number of sessions with a bastion.
+//! For each hop, `wire` carries the bytes, `host_key` verifies the server against
 //! `known_hosts`, and `authenticate` logs in with a key that `private_key` has parsed; `rsa` signs with RSA keys. On the final host,
 //! `start` runs the `script` that installs and starts the agent, and `stdio` is the resulting stream. `error` lists the failures.
 //!
@@ -17,6 +18,7 @@ use super::{Binaries, ConnectError, InstallDirectory, Stream};
 
 mod address;
 mod authenticate;
+mod bastions;
 mod config;
 mod error;
 mod host_key;
@@ -35,6 +37,7 @@ mod stdio;
 mod text;
 mod wire;
 
+pub(crate) use self::bastions::Bastions;
 pub use self::config::{ConfigError, ConfigFile, Keyword, locate};
 pub(crate) use self::error::hop_of;
 pub use self::proxy_command::ProxyCommand;
@@ -167,7 +170,7 @@ pub struct Opened {
 /// # Errors
 /// Fails if any of these stages fails. The error names the affected hop and contains no secret.
 pub async fn open(target: &Target, agents: &Binaries) -> Result<Opened, ConnectError> {
-    open_within(target, agents, None).await
+    open_within(target, agents, &Bastions::default(), None).await
 }
 
 /// Returns true if a new connection to `target` would accept `key`, "ssh-ed25519 AAAA…", without a certificate.
@@ -179,10 +182,11 @@ pub(crate) fn trusts(target: &Target, key: &str) -> bool {
 pub(crate) async fn open_within(
     target: &Target,
     agents: &Binaries,
+    bastions: &Bastions,
     dial_limit: Option<Duration>,
 ) -> Result<Opened, ConnectError> {
     let transport = session::Route::to(target)?.with_dial_limit(dial_limit);
-    let (session, bastion_host_keys) = transport.go().await?;
+    let (session, bastion_host_keys) = transport.go(bastions).await?;
     let host_key = session.host_key.clone();
     let password = target.connection.sudo_password.as_ref();
     let directory = &target.install_directory;

@@ -9,13 +9,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use formats::text::decode_lossy;
-use russh::client::{DisconnectReason, Handle, Handler, Msg, connect_stream};
+use russh::AlgorithmKind;
+use russh::client::{DisconnectReason, Handle, Handler, connect_stream};
 use russh::keys::PublicKeyOrCertificate;
-use russh::{AlgorithmKind, ChannelOpenFailure, ChannelStream};
 use tokio::time::timeout;
 
 use super::address::{self, AddressError};
 use super::authenticate::{self, Credentials};
+use super::bastions::{Bastions, Before, Entered};
 use super::error::{At, SshError, printable};
 use super::host_key::{HostKeyError, Trust};
 use super::known_hosts::{Key, Name, PORT};
@@ -111,12 +112,13 @@ impl<'a> Route<'a> {
     }
 
     /// Connects through all hops. Returns the session with the target and the verified host keys of the bastions.
-    pub(super) async fn go(&self) -> Result<(Session, Vec<String>), At> {
-        let (mut keys, mut before) = (Vec::new(), None);
-        for hop in &self.bastions {
-            let session = hop.enter(before.take()).await.map_err(|it| hop.failed(it))?;
-            keys.push(session.host_key.clone());
-            before = Some(session);
+    pub(super) async fn go(&self, bastions: &Bastions) -> Result<(Session, Vec<String>), At> {
+        let (mut before, mut keys) = (None, Vec::new());
+        if let Some((first, others)) = self.bastions.split_first() {
+            let lane = bastions.lane(self.bastions.iter().map(Hop::identity).collect());
+            let session;
+            (session, keys) = lane.enter(Box::pin(first.enter_with(others))).await?;
+            before = Some(Before { session, lane: Some(lane) });
         }
         let session = self.last.enter(before).await.map_err(|it| self.failed(it))?;
         Ok((session, keys))
@@ -157,15 +159,34 @@ impl<'a> Hop<'a> {
                 dial_limit: None,
                 connection,
             }),
-            Err(error) => Err(At { hop: label, error: Box::new(SshError::Address(error)) }),
+            Err(error) => Err(At { hop: label, error: Arc::new(SshError::Address(error)) }),
         }
     }
 
     fn failed(&self, error: SshError) -> At {
-        At { hop: self.label.clone(), error: Box::new(error) }
+        At { hop: self.label.clone(), error: Arc::new(error) }
     }
 
-    async fn enter(&self, before: Option<Session>) -> Result<Session, SshError> {
+    /// Describes everything that decides whom this hop reaches, trusts and logs in as. It contains no secret.
+    fn identity(&self) -> String {
+        let (Self { host, port, user, pin, .. }, it) = (self, self.connection);
+        let trust = (pin, &it.known_hosts_files, &it.host_key_alias, it.host_key_policy);
+        format!("{:?}", (host, port, &it.proxy_command, trust, user, &it.key, &it.certificate_file))
+    }
+
+    /// Logs in to this bastion, and through it to the others in turn.
+    async fn enter_with(&self, others: &[Self]) -> Result<Entered, At> {
+        let mut session = Arc::new(self.enter(None).await.map_err(|it| self.failed(it))?);
+        let mut keys = vec![session.host_key.clone()];
+        for hop in others {
+            let before = Some(Before { session, lane: None });
+            session = Arc::new(hop.enter(before).await.map_err(|it| hop.failed(it))?);
+            keys.push(session.host_key.clone());
+        }
+        Ok((session, keys))
+    }
+
+    async fn enter(&self, before: Option<Before>) -> Result<Session, SshError> {
         let trust = self.trust()?;
         // Decrypting a key is slow by design, so it does not count towards the connection timeout.
         let credentials = Credentials::load(self.connection).await?;
@@ -187,8 +208,9 @@ impl<'a> Hop<'a> {
                 (Some(before), _) => {
                     // The bastion may be slow to resolve a name, which says nothing about the host.
                     let limit = self.dial_limit.filter(|_| self.host.parse::<IpAddr>().is_ok());
-                    let channel =
-                        within(limit, before.channel_to(self)).await.map_err(SshError::Dial)??;
+                    let channel = within(limit, before.channel_to(self.host, self.port))
+                        .await
+                        .map_err(SshError::Dial)??;
                     let (stream, connection_guard) = GuardedStream::new(channel, before);
                     (Box::new(stream) as Box<dyn Stream>, connection_guard)
                 }
@@ -250,20 +272,6 @@ impl<'a> Hop<'a> {
         let mut session = Session { handle, seen, host_key, _connection_guard: connection_guard };
         authenticate::authenticate(&mut session, self.user, credentials).await?;
         Ok(session)
-    }
-}
-
-impl Session {
-    async fn channel_to(&self, next: &Hop<'_>) -> Result<ChannelStream<Msg>, SshError> {
-        let (host, port) = (next.host, next.port.into());
-        match self.handle.channel_open_direct_tcpip(host, port, "127.0.0.1", 0).await {
-            Ok(channel) => Ok(channel.into_stream()),
-            Err(russh::Error::ChannelOpenFailure(
-                ChannelOpenFailure::AdministrativelyProhibited,
-            )) => Err(SshError::NoForwarding),
-            Err(russh::Error::ChannelOpenFailure(failure)) => Err(SshError::Behind(failure)),
-            Err(error) => Err(error.into()),
-        }
     }
 }
 

@@ -47,7 +47,7 @@ async fn failure(command: ProxyCommand, connect_timeout: Duration) -> ConnectErr
         install_directory: InstallDirectory::default(),
     };
     let route = Route::to(&target).unwrap();
-    let error = route.go().await.err().unwrap();
+    let error = route.go(&crate::ssh::Bastions::default()).await.err().unwrap();
     ConnectError::from(error)
 }
 
