@@ -15,6 +15,7 @@ pub mod node;
 pub mod recovery;
 pub mod renewal;
 pub mod service;
+pub mod size;
 pub mod supervisor_log;
 pub mod text;
 pub mod wal;

@@ -34,6 +34,7 @@ mod server;
 mod state;
 mod supervise;
 mod system;
+mod transfer;
 
 use std::process::ExitCode;
 

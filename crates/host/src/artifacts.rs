@@ -1,9 +1,7 @@
 //! Calls that install, activate and remove versions of release binaries on a host.
-#![expect(clippy::disallowed_methods, reason = "reads what is to be uploaded")]
 
 use std::io::Cursor;
 use std::path::Path;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tokio::fs::File;
@@ -11,9 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::mpsc;
 use tonic::Response;
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
-use tracing::info;
 
-use super::messages::fetch_artifact_reply::Message as Fetching;
 use super::messages::upload_artifact_request::Message as Uploading;
 use super::messages::{
     Artifact, FetchArtifactRequest, FetchChecksumsRequest, RemoveArtifactRequest,
@@ -24,8 +20,6 @@ use super::{Host, HostError, Locked};
 /// Maximum number of data bytes in one message.
 const CHUNK: usize = 256 << 10;
 const MAX_QUEUED_CHUNKS: usize = 8;
-/// Minimum interval between log lines about download progress.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The source of an artifact.
 #[derive(Clone, Debug)]
@@ -100,25 +94,12 @@ impl Locked {
     async fn fetch(&self, request: FetchArtifactRequest) -> Result<bool, HostError> {
         let file = request.artifact.as_ref().map(|it| it.file.clone()).unwrap_or_default();
         let call = format!("download {file}");
-        let host = self.name().clone();
-        let fetched = self.call(call.clone(), async |mut it| {
-            let mut replies = it.fetch_artifact(request).await?.into_inner();
-            let mut reported = tokio::time::Instant::now();
-            while let Some(reply) = replies.message().await? {
-                match reply.message {
-                    Some(Fetching::Fetched(fetched)) => return Ok(Response::new(fetched.changed)),
-                    Some(Fetching::Progress(it)) if PROGRESS_INTERVAL <= reported.elapsed() => {
-                        reported = tokio::time::Instant::now();
-                        info!(%host, file, done = it.done, total = it.total, "downloading");
-                    }
-                    _ => {}
-                }
-            }
-            Err(tonic::Status::data_loss(
-                "the agent's response ended before the download was complete",
-            ))
+        let fetched = self.long_call(call, async |mut it| {
+            let reply = it.fetch_artifact(request).await?.into_inner().message().await?;
+            let early = "the agent's response ended before the download was complete";
+            reply.map(Response::new).ok_or_else(|| tonic::Status::data_loss(early))
         });
-        fetched.await
+        Ok(fetched.await?.changed)
     }
 
     async fn upload(
@@ -132,7 +113,7 @@ impl Locked {
         let (sender, requests) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let reads = tokio::spawn(send(content, open, sender));
         let requests = ReceiverStream::new(requests);
-        let taken = self.call(call, async |mut it| it.upload_artifact(requests).await).await;
+        let taken = self.long_call(call, async |mut it| it.upload_artifact(requests).await).await;
         reads.abort();
         Ok(taken?.changed)
     }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use agent_api::agent_client::AgentClient;
+use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::interval;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Code, Response, Status};
@@ -77,6 +78,8 @@ struct Inner {
     user: u32,
     channel: Channel,
     client: AgentClient<Channel>,
+    /// Held by the call that logs the transfers of all calls.
+    logging: Mutex<()>,
     _end: DropGuard,
 }
 
@@ -128,7 +131,8 @@ impl Host {
             return Err(ConnectError::Refused(text.into()));
         }
         tokio::spawn(send_heartbeats(client.clone(), end.clone()));
-        let inner = Inner { name, key, user: reply.user, channel, client, _end: end.drop_guard() };
+        let (user, logging) = (reply.user, Mutex::default());
+        let inner = Inner { name, key, user, channel, client, logging, _end: end.drop_guard() };
         Ok(Self(Arc::new(inner)))
     }
 
@@ -284,6 +288,11 @@ impl Host {
 
     pub(super) fn client(&self) -> AgentClient<Channel> {
         self.0.client.clone()
+    }
+
+    /// Waits until no other call on this connection logs the agent's transfers.
+    pub(super) async fn turn_to_log(&self) -> MutexGuard<'_, ()> {
+        self.0.logging.lock().await
     }
 
     /// Makes one call and converts its failure to a [`HostError`]. `what` describes the operation in error messages.

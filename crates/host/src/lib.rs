@@ -21,6 +21,7 @@ mod network;
 mod opener;
 mod pki;
 mod pool;
+mod progress;
 mod restore;
 mod retry_delay;
 mod slot;

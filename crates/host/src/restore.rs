@@ -44,7 +44,7 @@ impl Locked {
         let path = String::from_utf8_lossy(&request.path).into_owned();
         let request = UnpackSnapshotRequest { claim: self.claim(), ..request };
         let call = format!("verify and unpack the snapshot {path}");
-        self.call(call, async |mut it| it.unpack_snapshot(request).await).await
+        self.long_call(call, async |mut it| it.unpack_snapshot(request).await).await
     }
 
     /// Copies a file with the given SHA-256 and size to `path` on the host. Returns false if the file was already there.
@@ -73,7 +73,7 @@ impl Locked {
         });
         let requests = ReceiverStream::new(requests);
         let call = format!("upload the snapshot {path}");
-        let taken = self.call(call, async |mut it| it.put_snapshot(requests).await).await;
+        let taken = self.long_call(call, async |mut it| it.put_snapshot(requests).await).await;
         // Prefer the source's error: the receiving host can only report that the file was truncated.
         if taken.is_err()
             && sends.is_finished()
@@ -93,7 +93,7 @@ impl Locked {
         let path = String::from_utf8_lossy(&request.data_dir).into_owned();
         let request = PrepareMemberRequest { claim: self.claim(), ..request };
         let call = format!("restore the snapshot into a directory next to {path}");
-        Ok(self.call(call, async |mut it| it.prepare_member(request).await).await?.changed)
+        Ok(self.long_call(call, async |mut it| it.prepare_member(request).await).await?.changed)
     }
 
     /// Replaces a member's data directory with the prepared one. Fills in the request's claim. Returns the new path of the previous

@@ -61,7 +61,7 @@ impl Locked {
     ) -> Result<SaveSnapshotReply, HostError> {
         let request = SaveSnapshotRequest { claim: self.claim(), ..request };
         let call = format!("save a snapshot of {}", request.member);
-        self.call(call, async |mut it| it.save_snapshot(request).await).await
+        self.long_call(call, async |mut it| it.save_snapshot(request).await).await
     }
 
     /// Copies the agent's binary to `path`, for services that run the agent. Returns false if it was already in place.
@@ -96,7 +96,7 @@ impl Locked {
         let request =
             BackUpRequest { claim: self.claim(), settings: settings.to_owned().into(), ..request };
         let call = format!("take a snapshot with {settings}");
-        let reply = self.call(call, async |mut it| it.back_up(request).await).await?;
+        let reply = self.long_call(call, async |mut it| it.back_up(request).await).await?;
         Ok(reply.manifest.to_vec())
     }
 
@@ -119,7 +119,7 @@ impl Locked {
             foreign: false,
         };
         let call = format!("download the snapshot {name} from the backup store");
-        let reply = self.call(call, async |mut it| it.fetch_backup(request).await).await?;
+        let reply = self.long_call(call, async |mut it| it.fetch_backup(request).await).await?;
         Ok((reply.manifest.to_vec(), reply.changed))
     }
 
@@ -141,7 +141,7 @@ impl Locked {
             foreign: true,
         };
         let call = format!("download the object {name} from the backup store");
-        self.call(call, async |mut it| it.fetch_backup(request).await).await?;
+        self.long_call(call, async |mut it| it.fetch_backup(request).await).await?;
         Ok(format!("{directory}/snapshot"))
     }
 

@@ -7,7 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use formats::size::Size;
 use tokio::time::Instant;
+use tracing::info;
 
 /// A member that has neither served nor made progress for this long counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
@@ -17,6 +19,8 @@ const CPU: Duration = Duration::from_secs(5);
 const BYTES: u64 = 256 << 10;
 /// The assumed speed of a slow disk in bytes per second. No counter changes while etcd waits for a received database to reach the disk.
 const SYNC_SPEED: u64 = 20 << 20;
+/// The interval between two log lines about a database that is being received.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The counters that show the progress of a member's process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,6 +43,8 @@ struct Deadline {
     at: Instant,
     /// The counters at the last progress.
     mark: Work,
+    /// The time of the last log line about a growing database, or of the first observation, and the size at that time.
+    logged: (Instant, u64),
 }
 
 impl Deadlines {
@@ -46,8 +52,17 @@ impl Deadlines {
     pub(super) fn update(&mut self, waiting: &BTreeMap<String, Work>) {
         self.0.retain(|key, _| waiting.contains_key(key));
         for (key, work) in waiting {
-            let first = Deadline { at: Instant::now() + STUCK_AFTER, mark: *work };
-            let Deadline { at, mark } = self.0.entry(key.clone()).or_insert(first);
+            let now = (Instant::now(), work.size);
+            let first = Deadline { at: now.0 + STUCK_AFTER, mark: *work, logged: now };
+            let Deadline { at, mark, logged } = self.0.entry(key.clone()).or_insert(first);
+            let (took, grown) = (now.0 - logged.0, work.size.saturating_sub(logged.1));
+            if LOG_INTERVAL <= took {
+                if BYTES <= grown {
+                    let (size, rate) = (Size(work.size), Size(grown).rate(took));
+                    info!(host = key, "receiving the database: {size}, {rate}");
+                }
+                *logged = now;
+            }
             if mark.process == 0 {
                 *mark = *work;
             }

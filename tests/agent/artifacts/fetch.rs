@@ -4,8 +4,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use agent_api::fetch_artifact_reply::Message as Answer;
-use agent_api::{Artifact, Member, Progress};
+use agent_api::{Artifact, Member, TransfersRequest};
 use sha2::{Digest as _, Sha256};
 use tonic::Code;
 
@@ -24,9 +23,8 @@ async fn installs_versions_next_to_each_other() {
     let members = vec![member("tool"), member("toolctl")];
     let artifact = Artifact { members, ..program("3.6.16", "tool", &archive) };
     let request = host.request(web.url("/moved"), artifact.clone());
-    let (changed, reported) = fetched(&mut host.agent, request).await.unwrap();
+    let changed = fetched(&mut host.agent, request).await.unwrap();
     assert!(changed);
-    assert!(reported.iter().all(|it| it.total == archive.len() as u64 && it.done <= it.total));
     assert_eq!(names(&host.path("etcd")), ["3.6.16"]);
     assert_eq!(names(&host.path("etcd/3.6.16")), [".digests", "tool", "toolctl"]);
     assert_eq!(fs::read(host.path("etcd/3.6.16/tool")).unwrap(), server);
@@ -166,7 +164,7 @@ async fn sends_whole_url_to_proxy() {
     let mut request = host.request(url, program("3.6.16", "tool", b"x"));
     fetched(&mut host.agent, request.clone()).await.unwrap_err();
     request.proxy = proxy.url("").replace("http://", "http://me:secret@");
-    assert!(fetched(&mut host.agent, request).await.unwrap().0);
+    assert!(fetched(&mut host.agent, request).await.unwrap());
 }
 
 #[tokio::test]
@@ -176,19 +174,19 @@ async fn ends_download_with_client() {
     let web = Server::start(whole.clone()).await;
     let artifact = program("3.6.16", "tool", &whole);
     let request = host.request(web.url("/slow"), artifact.clone());
-    let mut answers = host.agent.client.fetch_artifact(request).await.unwrap().into_inner();
-    let half = Progress { done: 500_000, total: 1_000_000 };
-    loop {
-        let answer = timeout(TIMEOUT, answers.message()).await.unwrap().unwrap().unwrap();
-        if answer.message == Some(Answer::Progress(half)) {
-            break;
-        }
-    }
+    let answers = host.agent.client.fetch_artifact(request).await.unwrap().into_inner();
+    let mut client = host.agent.client.clone();
+    let mut progress = async || {
+        let all = client.transfers(TransfersRequest {}).await.unwrap().into_inner().transfers;
+        all.iter().map(|it| (it.done, it.total)).collect::<Vec<_>>()
+    };
+    timeout(TIMEOUT, async { while progress().await != [(500_000, 1_000_000)] {} }).await.unwrap();
     assert_eq!(names(&host.path("etcd")).len(), 1);
     let refused = host.fetch(web.url("/file"), artifact.clone()).await.unwrap_err();
     assert!(refused.message().ends_with("is being installed by another process"), "{refused}");
     drop(answers);
     until(|| names(&host.path("etcd")).is_empty()).await;
+    assert_eq!(progress().await, []);
 
     let request = host.request(web.url("/slow"), artifact.clone());
     let _answers = host.agent.client.fetch_artifact(request).await.unwrap();

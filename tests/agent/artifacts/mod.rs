@@ -9,10 +9,9 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use agent_api::fetch_artifact_reply::Message as Answer;
 use agent_api::{
-    Artifact, FetchArtifactRequest, Member, Progress, Project, RemoveArtifactRequest,
-    SwitchArtifactRequest, UploadArtifactOpen, UploadArtifactRequest, upload_artifact_request,
+    Artifact, FetchArtifactRequest, Member, Project, RemoveArtifactRequest, SwitchArtifactRequest,
+    UploadArtifactOpen, UploadArtifactRequest, upload_artifact_request,
 };
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -47,7 +46,7 @@ impl Host {
 
     async fn fetch(&mut self, url: String, artifact: Artifact) -> Result<bool, Status> {
         let request = self.request(url, artifact);
-        fetched(&mut self.agent, request).await.map(|(changed, _)| changed)
+        fetched(&mut self.agent, request).await
     }
 
     async fn upload(
@@ -95,19 +94,9 @@ impl Host {
     }
 }
 
-async fn fetched(
-    agent: &mut Agent,
-    request: FetchArtifactRequest,
-) -> Result<(bool, Vec<Progress>), Status> {
+async fn fetched(agent: &mut Agent, request: FetchArtifactRequest) -> Result<bool, Status> {
     let mut answers = agent.client.fetch_artifact(request).await?.into_inner();
-    let mut reported = Vec::new();
-    while let Some(answer) = timeout(TIMEOUT, answers.message()).await.unwrap()? {
-        match answer.message.unwrap() {
-            Answer::Progress(progress) => reported.push(progress),
-            Answer::Fetched(fetched) => return Ok((fetched.changed, reported)),
-        }
-    }
-    panic!("no outcome");
+    Ok(timeout(TIMEOUT, answers.message()).await.unwrap()?.unwrap().changed)
 }
 
 fn chunk(data: &[u8]) -> UploadArtifactRequest {

@@ -41,6 +41,13 @@ impl Proof {
         self.held.drain(..sure);
     }
 
+    /// Returns the state of a hasher that was given all chunks so far, which saves hashing them a second time.
+    pub fn hasher(&self) -> Sha256 {
+        let mut all = self.digest.clone();
+        all.update(&self.held);
+        all
+    }
+
     /// Verifies the digest after the last chunk. Returns the size in bytes, including the digest.
     ///
     /// # Errors

@@ -3,20 +3,17 @@
 use std::io;
 use std::time::Duration;
 
-use agent_api::{FetchArtifactReply, FetchChecksumsReply, FetchChecksumsRequest, Progress};
+use agent_api::{FetchChecksumsReply, FetchChecksumsRequest};
 use bytes::Bytes;
 use clients::fetch;
 use clients::http::{self, Proxy, Route};
 use reqwest::{Client, StatusCode, Url};
 use rustls::crypto::ring;
 use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::sleep;
 
-use super::{Answer, Answers, Size};
+use super::Size;
 use crate::error::{AgentError, chain};
-
-/// The interval between progress reports to the client.
-const PROGRESS: Duration = Duration::from_millis(300);
 
 /// The next action after a failure that may affect only this host.
 const FETCH_ELSEWHERE: &str = "If only the machine that runs Terraform can download it, set `artifacts.fetch_from = \"provider\"` in the provider block";
@@ -60,18 +57,17 @@ impl Source {
         Ok(Self { url, client, pauses: &fetch::PAUSES })
     }
 
-    /// Streams the response body into `chunks` until the body ends or the receiver is dropped. Reports progress to `answers`. Connection
-    /// failures, server errors and rate limits are retried.
+    /// Streams the response body into `chunks` until the body ends or the receiver is dropped. Connection failures, server
+    /// errors and rate limits are retried.
     pub(super) async fn download(
         &self,
         chunks: mpsc::Sender<Bytes>,
         size: Size,
-        answers: &Answers,
     ) -> Result<(), AgentError> {
         let mut transfer = Transfer { chunks, size: Some(size), done: 0 };
         let mut pauses = self.pauses.iter();
         loop {
-            match (self.attempt(&mut transfer, answers).await, pauses.next()) {
+            match (self.attempt(&mut transfer).await, pauses.next()) {
                 (Ok(()), _) => return Ok(()),
                 (Err(failure), Some(pause)) if failure.is_transient => sleep(*pause).await,
                 (Err(failure), _) => return Err(failure.error),
@@ -81,7 +77,7 @@ impl Source {
 
     /// Requests the whole file, and skips the bytes that earlier attempts have delivered. If the file has changed in between, its digest
     /// will not match.
-    async fn attempt(&self, transfer: &mut Transfer, answers: &Answers) -> Result<(), Failure> {
+    async fn attempt(&self, transfer: &mut Transfer) -> Result<(), Failure> {
         let shown = http::shown(&self.url);
         let failed = |error: reqwest::Error| Failure {
             is_transient: !error.is_redirect(),
@@ -105,28 +101,16 @@ impl Source {
         if let Some(size) = transfer.size.take() {
             size.announce(total).map_err(|error| Failure { error, is_transient: false })?;
         }
-        let mut ticks = interval(PROGRESS);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut to_skip = transfer.done;
-        loop {
-            tokio::select! {
-                chunk = response.chunk() => {
-                    let Some(chunk) = chunk.map_err(failed)? else { return Ok(()) };
-                    let skipped = to_skip.min(chunk.len());
-                    to_skip -= skipped;
-                    transfer.done += chunk.len() - skipped;
-                    if transfer.chunks.send(chunk.slice(skipped..)).await.is_err() {
-                        return Ok(());
-                    }
-                }
-                _ = ticks.tick() => {
-                    let progress = Progress { done: transfer.done as u64, total };
-                    let reply = FetchArtifactReply { message: Some(Answer::Progress(progress)) };
-                    // A slow client misses some progress reports.
-                    let _ = answers.try_send(Ok(reply));
-                }
+        while let Some(chunk) = response.chunk().await.map_err(failed)? {
+            let skipped = to_skip.min(chunk.len());
+            to_skip -= skipped;
+            transfer.done += chunk.len() - skipped;
+            if transfer.chunks.send(chunk.slice(skipped..)).await.is_err() {
+                break;
             }
         }
+        Ok(())
     }
 }
 
@@ -173,8 +157,7 @@ mod tests {
             let source = Source { pauses: &[], ..source };
             let (size, _approved) = Size::channel();
             let (chunks, mut received) = mpsc::channel(8);
-            let (answers, _reported) = mpsc::channel(8);
-            let error = source.download(chunks, size, &answers).await.unwrap_err();
+            let error = source.download(chunks, size).await.unwrap_err();
             let text = tonic::Status::from(error).message().to_owned();
             assert!(text.starts_with(&format!("cannot fetch http://{address}/x: ")), "{text}");
             assert!(text.contains("timed out") && !text.contains("secret"), "{text}");
@@ -217,8 +200,7 @@ mod tests {
             let source = Source { pauses: &[Duration::ZERO; 2], ..source };
             let (size, _approved) = Size::channel();
             let (chunks, mut received) = mpsc::channel(16);
-            let (answers, _reported) = mpsc::channel(8);
-            let done = source.download(chunks, size, &answers).await;
+            let done = source.download(chunks, size).await;
             let mut content = Vec::new();
             while let Some(chunk) = received.recv().await {
                 content.extend_from_slice(&chunk);
@@ -243,7 +225,8 @@ mod tests {
             ("http://a/x", "secret", ""),
             ("http://a/x", "", "secret"),
         ] {
-            let error = Source::parse(url, proxy.to_owned(), ca_bundle, PROGRESS).unwrap_err();
+            let error =
+                Source::parse(url, proxy.to_owned(), ca_bundle, Duration::ZERO).unwrap_err();
             assert!(
                 matches!(&error, AgentError::Invalid(text) if !text.contains("secret")),
                 "{error}"

@@ -20,11 +20,10 @@ mod version;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_api::fetch_artifact_reply::Message as Answer;
 use agent_api::upload_artifact_request::Message as Upload;
 use agent_api::{
-    FetchArtifactReply, FetchArtifactRequest, Fetched, RemoveArtifactRequest,
-    SwitchArtifactRequest, UploadArtifactRequest,
+    FetchArtifactReply, FetchArtifactRequest, RemoveArtifactRequest, SwitchArtifactRequest,
+    UploadArtifactRequest,
 };
 use bytes::Bytes;
 use tokio::sync::mpsc;
@@ -51,11 +50,10 @@ const WAITING: usize = 8;
 
 type Answers = mpsc::Sender<Result<FetchArtifactReply, Status>>;
 
-/// Downloads and installs an artifact. Sends progress to `answers`, and the result as the last message.
+/// Downloads and installs an artifact. Sends the result to `answers`, and stops early if that channel is closed.
 pub(super) async fn fetch(host: &Arc<Host>, request: FetchArtifactRequest, answers: Answers) {
     let fetched = fetch_to_end(host, request, answers.clone()).await;
-    let answer = fetched
-        .map(|changed| FetchArtifactReply { message: Some(Answer::Fetched(Fetched { changed })) });
+    let answer = fetched.map(|changed| FetchArtifactReply { changed });
     // Sending fails only if the client has disconnected.
     let _ = answers.send(answer.map_err(Status::from)).await;
 }
@@ -73,7 +71,7 @@ async fn fetch_to_end(
     let work = async move {
         let download = |chunks, size| async move {
             tokio::select! {
-                done = source.download(chunks, size, &answers) => done,
+                done = source.download(chunks, size) => done,
                 () = answers.closed() => Err(broken_off("the client has disconnected")),
             }
         };

@@ -14,6 +14,7 @@ use super::project::Project;
 use super::request::Wanted;
 use crate::error::AgentError;
 use crate::files::path_handle::{OWN, Root};
+use crate::transfer::Transfer;
 
 /// The maximum size of an artifact, and of its unpacked content.
 pub(super) const MAX_BYTES: u64 = 2 << 30;
@@ -71,7 +72,9 @@ impl Part {
             return Err(self.full(size));
         }
         let mut writer = Hashing::new(&self.file);
+        let transfer = Transfer::begin(format!("receiving {}", self.what), size);
         while let Some(chunk) = chunks.blocking_recv() {
+            transfer.advance(chunk.len());
             check_size(writer.count + chunk.len() as u64)?;
             if let Err(error) = writer.write_all(&chunk) {
                 let needed = size.max(writer.count + chunk.len() as u64);

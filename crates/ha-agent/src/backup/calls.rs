@@ -128,9 +128,7 @@ pub(crate) async fn forget(
     let work = async move {
         let of = Selection { cluster: &cluster, resource: &resource, backup: &name };
         let all = store.list(of).await?;
-        for found in &all {
-            store.forget(found).await?;
-        }
+        store.forget(all.iter().collect()).await?;
         Ok(ForgetBackupsReply { count: u32::try_from(all.len()).unwrap_or(u32::MAX) })
     };
     host.change(claim, journaled, work).await

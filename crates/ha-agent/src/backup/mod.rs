@@ -3,8 +3,8 @@
 //! `backup_daemon` is the service, which sleeps until a slot (a scheduled backup time) is due. `take` writes one snapshot from the
 //! member to disk, `encoding` compresses and encrypts it, and `upload` copies it to the store (an S3 bucket), if one is configured.
 //! `drill` restores a snapshot into a temporary etcd. `report` records the results, writes the metrics and runs the failure command.
-//! `snapshot_dir` manages the local directory and `store` the snapshots in the bucket. `objects` is the S3 client, and `s3_error`
-//! interprets its errors. `calls` has the client's calls, and `fetch` downloads a snapshot from a store.
+//! `snapshot_dir` manages the local directory and `store` the snapshots in the bucket. `objects` is the S3 client, `parts`
+//! uploads the data, and `s3_error` interprets errors. `calls` has the client's calls, and `fetch` downloads a snapshot from a store.
 
 mod backup_daemon;
 mod calls;
@@ -15,6 +15,7 @@ mod fake_bucket;
 mod fetch;
 mod objects;
 pub(crate) mod partial_file;
+mod parts;
 mod private_dir;
 mod report;
 mod s3_error;

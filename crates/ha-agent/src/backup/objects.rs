@@ -17,15 +17,16 @@ use super::s3_error::describe;
 use crate::error::AgentError;
 
 /// The timeout for transferring one part.
-const STALL: Duration = Duration::from_mins(1);
+pub(super) const STALL: Duration = Duration::from_mins(1);
 const RETRIES: usize = 3;
 const MAX_RETRYING: Duration = Duration::from_mins(1);
 
 /// An S3 client for one bucket.
-#[derive(Debug)]
 pub(super) struct Objects {
     pub(super) bucket: Bucket,
     pub(super) current: AmazonS3,
+    /// The settings of `current`.
+    builder: AmazonS3Builder,
     /// A client for the same bucket at [`Bucket::former_url`].
     former: Option<AmazonS3>,
 }
@@ -33,6 +34,17 @@ pub(super) struct Objects {
 /// A connector that sends all requests through the agent's own HTTP client, with its TLS settings and timeouts.
 #[derive(Debug)]
 struct Connector(reqwest::Client);
+
+impl Connector {
+    fn new(bucket: &Bucket, stall: Duration) -> Result<Self, AgentError> {
+        let proxy = bucket.proxy.clone().map_or(Proxy::Direct, Proxy::At);
+        let ca_bundle = bucket.ca_certificate.as_deref();
+        let client = http::service(ring::default_provider(), ca_bundle, &proxy, stall);
+        client.map(Self).map_err(|error| {
+            AgentError::Invalid(format!("cannot set up a client for the bucket: {error}"))
+        })
+    }
+}
 
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
@@ -47,12 +59,6 @@ impl Objects {
         keys: Option<Keys>,
         begin: AmazonS3Builder,
     ) -> Result<Self, AgentError> {
-        let proxy = bucket.proxy.clone().map_or(Proxy::Direct, Proxy::At);
-        let ca_bundle = bucket.ca_certificate.as_deref();
-        let client = http::service(ring::default_provider(), ca_bundle, &proxy, STALL);
-        let client = client.map_err(|error| {
-            AgentError::Invalid(format!("cannot set up a client for the bucket: {error}"))
-        })?;
         let retry = RetryConfig {
             max_retries: RETRIES,
             retry_timeout: MAX_RETRYING,
@@ -60,9 +66,9 @@ impl Objects {
         };
         let mut builder = begin
             .with_bucket_name(&bucket.name)
-            // Not every S3 implementation supports bulk deletes, and few objects are deleted.
+            // Not every S3 implementation supports bulk deletes.
             .with_disable_bulk_delete(true)
-            .with_http_connector(Connector(client))
+            .with_http_connector(Connector::new(&bucket, STALL)?)
             .with_retry(retry);
         if !bucket.skip_checksum {
             // A bucket with Object Lock rejects uploads without a checksum.
@@ -78,22 +84,21 @@ impl Objects {
                 builder = builder.with_token(token);
             }
         }
-        let connect = |url: Option<String>| {
-            let builder = match url {
-                // In virtual-hosted style, the client treats the endpoint as the bucket's full URL.
-                Some(url) => {
-                    builder.clone().with_endpoint(url).with_virtual_hosted_style_request(true)
-                }
-                None => builder.clone().with_virtual_hosted_style_request(!bucket.is_in_path()),
-            };
-            let invalid = |it: Error| {
-                AgentError::Invalid(format!("invalid bucket settings: {}", describe(&it)))
-            };
-            builder.build().map_err(invalid)
+        let at = |url: Option<String>| match url {
+            // In virtual-hosted style, the client treats the endpoint as the bucket's full URL.
+            Some(url) => builder.clone().with_endpoint(url).with_virtual_hosted_style_request(true),
+            None => builder.clone().with_virtual_hosted_style_request(!bucket.is_in_path()),
         };
-        let current = connect(bucket.url())?;
-        let former = bucket.former_url().map(|it| connect(Some(it))).transpose()?;
-        Ok(Self { bucket, current, former })
+        let former = bucket.former_url().map(|it| build(at(Some(it)))).transpose()?;
+        let builder = at(bucket.url());
+        Ok(Self { bucket, current: build(builder.clone())?, builder, former })
+    }
+
+    /// Returns a client that waits for an answer for `extra` longer than `current` does.
+    pub(super) fn patient(&self, extra: Duration) -> Result<AmazonS3, AgentError> {
+        build(
+            self.builder.clone().with_http_connector(Connector::new(&self.bucket, STALL + extra)?),
+        )
     }
 
     /// Lists the object names that start with `begin`, each with its size in bytes.
@@ -167,6 +172,11 @@ impl Objects {
         Path::parse(&text)
             .map_err(|_| AgentError::Invalid(format!("{text:?} is not a valid object name")))
     }
+}
+
+fn build(builder: AmazonS3Builder) -> Result<AmazonS3, AgentError> {
+    let invalid = |it| AgentError::Invalid(format!("invalid bucket settings: {}", describe(&it)));
+    builder.build().map_err(invalid)
 }
 
 pub(super) fn failed(doing: String) -> impl FnOnce(Error) -> AgentError {

@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::Write;
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use crate::artifacts::{available, full};
 use crate::error::AgentError;
 use crate::files::path_handle::{HostPath, OWN};
 use crate::system::clock;
+use crate::transfer::Transfer;
 
 /// The suffix of temporary file names.
 const PART: &str = ".part";
@@ -32,22 +33,24 @@ pub(crate) struct Part {
     path: HostPath,
     name: String,
     file: File,
+    /// The expected size in bytes, or 0 if it is unknown.
+    size: u64,
 }
 
 impl Part {
     /// Creates and locks a temporary file that only its owner can access. First removes temporary files left by killed processes.
     ///
     /// # Errors
-    /// Fails if there is no space for `needed` bytes plus [`SPARE`], or if another process is writing a file of the same name.
+    /// Fails if there is no space for `size` bytes plus [`SPARE`], or if another process is writing a file of the same name.
     pub(crate) fn begin(
         directory: &OwnedFd,
         path: &HostPath,
         name: &str,
-        needed: u64,
+        size: u64,
     ) -> Result<Self, AgentError> {
         let failed = |doing: &str| AgentError::failed(format!("{doing} {path}"));
         remove_leftovers(directory, path)?;
-        let needed = needed.saturating_add(SPARE);
+        let needed = size.saturating_add(SPARE);
         if available(directory.as_fd()) < needed {
             return Err(full(directory.as_fd(), &format!("a snapshot in {path}"), needed));
         }
@@ -66,30 +69,36 @@ impl Part {
             .map_err(failed("lock a temporary file in"))?;
         let directory =
             directory.try_clone().map_err(AgentError::failed(format!("open {path}")))?;
-        Ok(Self { directory, path: path.clone(), name, file: file.into() })
+        Ok(Self { directory, path: path.clone(), name, file: file.into(), size })
     }
 
     pub(crate) fn file(&self) -> &File {
         &self.file
     }
 
-    /// Seeks to the start of the file and returns it.
-    pub(crate) fn rewound(&self) -> io::Result<&File> {
-        rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Start(0))?;
-        Ok(&self.file)
-    }
-
     /// Writes all `pieces` to the file, passing each to `see` first. Blocks until the channel is closed.
     pub(crate) fn fill(
         &self,
+        pieces: mpsc::Receiver<Bytes>,
+        at: &dyn Display,
+        see: impl FnMut(&[u8]) -> Result<(), AgentError>,
+    ) -> Result<(), AgentError> {
+        self.fill_through(&self.file, pieces, at, see)
+    }
+
+    /// Like [`Self::fill`], with the given writer of the file.
+    pub(crate) fn fill_through(
+        &self,
+        mut writer: impl Write,
         mut pieces: mpsc::Receiver<Bytes>,
         at: &dyn Display,
         mut see: impl FnMut(&[u8]) -> Result<(), AgentError>,
     ) -> Result<(), AgentError> {
-        let mut file = &self.file;
+        let transfer = Transfer::begin(format!("receiving {at}"), self.size);
         while let Some(piece) = pieces.blocking_recv() {
             see(&piece)?;
-            file.write_all(&piece).map_err(AgentError::failed(format!("write {at}")))?;
+            writer.write_all(&piece).map_err(AgentError::failed(format!("write {at}")))?;
+            transfer.advance(piece.len());
         }
         Ok(())
     }

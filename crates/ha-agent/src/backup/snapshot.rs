@@ -16,8 +16,10 @@ use rustix::fs::{AtFlags, FlockOperation, Mode, RenameFlags, flock, statat, unli
 use sha256::Sha256;
 use tokio::sync::{mpsc, watch};
 
+use super::encoding::in_chunks;
 use super::partial_file::{Part, names};
 use crate::error::AgentError;
+use crate::files::growing::{Growing, both};
 use crate::files::owner::Owner;
 use crate::files::path_handle::{HostPath, Root};
 use crate::files::{directory, observe};
@@ -169,32 +171,55 @@ pub(crate) fn read_pem(root: &Root, path: &[u8]) -> Result<String, AgentError> {
     String::from_utf8(content).map_err(|_| AgentError::Refused(format!("{path} is not PEM")))
 }
 
-/// Writes all `pieces` to `into`, and verifies that they form an intact snapshot whose revision is at least `least`. Returns its size,
-/// including the digest, and the facts read from its pages. Blocks.
-pub(crate) fn receive(
+/// A snapshot that is intact in its temporary file.
+#[derive(Debug)]
+pub(crate) struct Intact {
+    /// The size of the file, including the digest at its end.
+    pub(crate) size: u64,
+    /// The SHA-256 of the whole file.
+    pub(crate) sha256: [u8; 32],
+    pub(crate) facts: Facts,
+}
+
+/// Writes all `pieces` to `into`, and verifies that the file is an intact snapshot whose revision is at least `least`. `meanwhile` reads
+/// the file on another thread while it is written. Blocks.
+pub(crate) fn receive<T: Send>(
     into: &Part,
     pieces: mpsc::Receiver<Bytes>,
-    at: &dyn Display,
-    least: u64,
-) -> Result<(u64, Facts), AgentError> {
-    let mut proof = Proof::default();
-    into.fill(pieces, at, |piece| {
-        proof.push(piece);
-        Ok(())
-    })?;
-    let damaged = |damage: &dyn Display| {
+    (at, least): (&dyn Display, u64),
+    meanwhile: impl FnOnce(&Growing<'_>) -> T + Send,
+) -> Result<(Intact, T), AgentError> {
+    let file = Growing::empty(into.file());
+    let (written, (verified, other)) = both(
+        || into.fill_through(file.writer(), pieces, at, |_| Ok(())),
+        || both(|| verify(&file, into.file()), || meanwhile(&file)),
+    );
+    written?;
+    let intact = verified.map_err(|damage| {
         AgentError::Refused(format!("the snapshot is damaged, and was not kept: {damage}"))
-    };
-    let size = proof.finish().map_err(|it| damaged(&it))?;
-    // The digest covers only the transfer. The member's own pages may already have been damaged.
-    let facts = check(&Pages(into.file()), size - DIGEST).map_err(|it| damaged(&it))?;
-    if facts.revision < least {
+    })?;
+    if intact.facts.revision < least {
         return Err(AgentError::Refused(format!(
             "the snapshot ends at revision {}, before the required revision {least}, and was not kept",
-            facts.revision
+            intact.facts.revision
         )));
     }
-    Ok((size, facts))
+    Ok((intact, other))
+}
+
+/// Verifies the digest and the pages of a snapshot, or describes its damage.
+fn verify(growing: &Growing<'_>, file: &File) -> Result<Intact, String> {
+    let mut proof = Proof::default();
+    let read = in_chunks(&mut growing.reader(), |chunk| {
+        proof.push(chunk);
+        Ok(())
+    });
+    read.map_err(|it| format!("it cannot be read back: {it}"))?;
+    let sha256 = proof.hasher().finalize();
+    let size = proof.finish().map_err(|it| it.to_string())?;
+    // The digest covers only the transfer. The member's own pages may already have been damaged.
+    let facts = check(&Pages(file), size - DIGEST).map_err(|it| it.to_string())?;
+    Ok(Intact { size, sha256, facts })
 }
 
 /// A snapshot that is being written to a directory. Only the holder of the cluster's lock writes there.
@@ -224,7 +249,7 @@ impl Saving {
     ) -> Result<SaveSnapshotReply, AgentError> {
         let file = format!("{}{WHOLE}", self.name);
         let at = self.path.join(file.as_ref());
-        let (size, facts) = receive(&self.part, parts, &at, least)?;
+        let (Intact { size, facts, .. }, ()) = receive(&self.part, parts, (&at, least), |_| ())?;
         let revision = facts.revision;
         self.part.make_durable()?;
         self.part.advance(&file, RenameFlags::empty())?;

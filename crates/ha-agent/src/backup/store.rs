@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,25 +10,18 @@ use formats::backup::{
 };
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::AmazonS3Builder;
-use object_store::{
-    Error, GetResult, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, PutMode, PutOptions,
-};
-use sha256::{Sha256, hex};
+use object_store::{Error, GetResult, ObjectStore as _, ObjectStoreExt as _, PutMode, PutOptions};
 use tokio::sync::mpsc;
 
 use super::objects::{Objects, failed};
+use super::parts;
 use super::s3_error::{is_absent, is_not_implemented};
-use super::take::blocking;
 use crate::error::AgentError;
 
-/// The part size of multipart uploads, and so the most snapshot data held in memory. It is the minimum that S3 accepts for all parts but
-/// the last (Amazon S3 multipart upload limits). The maximum of 10,000 parts is more than etcd can hold.
-const PART: usize = 5 << 20;
-/// The number of manifests fetched concurrently.
-const ASKED: usize = 8;
+/// The number of snapshots whose manifests are fetched, or whose objects are removed, at the same time.
+const ASKED: usize = 16;
 
 /// The snapshots in one S3 bucket.
-#[derive(Debug)]
 pub(super) struct Store {
     objects: Objects,
 }
@@ -127,7 +119,7 @@ impl Store {
             return Ok(brought(&there, manifest));
         }
         let data = object(manifest);
-        self.send(Arc::clone(file), manifest, &data).await?;
+        parts::send(&self.objects, Arc::clone(file), manifest, &data).await?;
         let text = manifest.print().map_err(|it| AgentError::Refused(it.to_string()))?;
         self.create(&Manifest::file_name_of(&manifest.name), text.into()).await?;
         let Some(there) = self.there_is(manifest).await? else {
@@ -142,12 +134,16 @@ impl Store {
         Ok(brought(&there, manifest))
     }
 
-    /// Removes all objects of a snapshot.
-    pub(super) async fn forget(&self, found: &Found) -> Result<(), AgentError> {
-        for file in found.leaving() {
-            self.objects.remove(file).await?;
-        }
-        Ok(())
+    /// Removes all objects of these snapshots.
+    pub(super) async fn forget(&self, all: Vec<&Found>) -> Result<(), AgentError> {
+        let remove = async |found: &Found| {
+            for file in found.leaving() {
+                self.objects.remove(file).await?;
+            }
+            Ok(())
+        };
+        let removals: Vec<_> = all.into_iter().map(remove).collect();
+        stream::iter(removals).buffer_unordered(ASKED).try_collect().await
     }
 
     /// Looks up a snapshot by its manifest. The result includes the reason if the snapshot is invalid. Returns `None` if there is no
@@ -216,49 +212,6 @@ impl Store {
         }
     }
 
-    /// Uploads a snapshot's data, in parts if it is large. Verifies its digest before completing the upload.
-    async fn send(
-        &self,
-        file: Arc<File>,
-        manifest: &Manifest,
-        data: &str,
-    ) -> Result<(), AgentError> {
-        let sending =
-            || failed(format!("upload {data} to the bucket {}", self.objects.bucket.name));
-        let at = self.objects.at(data)?;
-        let mut digest = Sha256::new();
-        let first = part(&file, 0, manifest.size).await?;
-        if first.len() as u64 == manifest.size {
-            digest.update(&first);
-            is_same(digest, manifest)?;
-            return self.objects.current.put(&at, first.into()).await.map(drop).map_err(sending());
-        }
-        let mut upload = self.objects.current.put_multipart(&at).await.map_err(sending())?;
-        let sent = async {
-            let (mut part_of, mut done) = (first, 0);
-            loop {
-                done += part_of.len() as u64;
-                digest.update(&part_of);
-                upload.put_part(part_of.into()).await.map_err(sending())?;
-                if done == manifest.size {
-                    break;
-                }
-                part_of = part(&file, done, manifest.size).await?;
-            }
-            is_same(digest, manifest)
-        };
-        let sent = sent.await;
-        let done = match sent {
-            Ok(()) => upload.complete().await.map(drop).map_err(sending()),
-            Err(error) => Err(error),
-        };
-        if done.is_err() {
-            // Report the first error. Parts left by a failed abort are not a valid snapshot, and the server may clean them up.
-            let _ = upload.abort().await;
-        }
-        done
-    }
-
     /// Writes an object unless it already exists.
     async fn create(&self, name: &str, content: Bytes) -> Result<(), AgentError> {
         let at = self.objects.at(name)?;
@@ -303,29 +256,11 @@ fn brought(found: &Manifest, own: &Manifest) -> Option<Brought> {
     is_same.then_some(Brought::OnOtherHost)
 }
 
-fn is_same(digest: Sha256, manifest: &Manifest) -> Result<(), AgentError> {
-    if hex(&digest.finalize()) == manifest.sha256 {
-        return Ok(());
-    }
-    let name = &manifest.name;
-    Err(AgentError::Refused(format!("{name} is damaged on this host: its digest does not match")))
-}
-
-/// Reads up to [`PART`] bytes at the offset `from` of a file that has `size` bytes.
-async fn part(file: &Arc<File>, from: u64, size: u64) -> Result<Bytes, AgentError> {
-    let file = Arc::clone(file);
-    let length = usize::try_from(size.saturating_sub(from)).unwrap_or(usize::MAX).min(PART);
-    blocking(move || {
-        let mut buffer = vec![0; length];
-        file.read_exact_at(&mut buffer, from).map_err(AgentError::failed("read a snapshot"))?;
-        Ok(buffer.into())
-    })
-    .await
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Write as _;
+
+    use sha256::{Sha256, hex};
 
     use super::*;
     use crate::backup::fake_bucket::{bucket, keys, serve_bucket, service};

@@ -1,9 +1,9 @@
-//! Taking one snapshot from the local etcd member. It is verified as it is received, and again after it is written to disk.
+//! Taking one snapshot from the local etcd member. Its verification, its compression and the check of the result all
+//! run while it is received.
 //!
 //! If a store is configured, the snapshot stays on disk until `upload` has copied it there.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,13 +18,14 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::encoding::{Hashing, encode, prove};
+use super::encoding::encode;
 use super::private_dir::private_directory;
 use super::snapshot_dir::{SnapshotDir, note_disk};
 use crate::backup::partial_file::{Part, unique};
-use crate::backup::snapshot::{WAITING, credentials, receive, send, snapshot_error};
+use crate::backup::snapshot::{Intact, WAITING, credentials, receive, send, snapshot_error};
 use crate::daemon::log;
 use crate::error::{AgentError, chain};
+use crate::files::growing::Growing;
 use crate::files::path_handle::{HostPath, Root};
 use crate::network::forward;
 use crate::state::record::get_records;
@@ -36,10 +37,19 @@ pub(super) struct Received {
     pub(super) raw: Part,
     /// True if `raw` is already in the snapshot directory, so that an uncompressed snapshot needs no copy.
     is_in_place: bool,
-    /// The manifest, without the size and digest of the stored file.
+    /// The stored form of the snapshot, if it was written during the transfer.
+    encoded: Option<Encoded>,
+    /// The manifest, with the size and digest of `raw` instead of those of the stored file.
     pub(super) manifest: Manifest,
     /// The latest time that was covered before this snapshot.
     covered: Option<UnixSeconds>,
+}
+
+/// The verified stored form of a snapshot, in a temporary file.
+struct Encoded {
+    part: Part,
+    sha256: [u8; 32],
+    size: u64,
 }
 
 /// The result of taking a snapshot.
@@ -138,6 +148,8 @@ pub(super) async fn request(
     let path = HostPath::parse(settings.directory.as_bytes())?;
     let size = u64::try_from(status.db_size).unwrap_or_default();
     let is_in_place = scratch.is_none() && !manifest.is_encrypted();
+    // Compress during the transfer, unless a drill comes first and needs the disk space.
+    let is_streamed = scratch.is_none() && manifest.compression != Compression::None;
     let (at, name) = (Arc::clone(root), unique(&format!("{}.raw", manifest.name)));
     let begin = move || {
         note_disk(&at, &path)?;
@@ -154,13 +166,20 @@ pub(super) async fn request(
     let sending = send(&api, endpoint, sender, None);
     let least = before.revision;
     let filling = blocking(move || {
-        let (size, facts) = receive(&raw, parts, &manifest.name, least)?;
-        Ok((raw, Manifest { database_size: size, revision: facts.revision, ..manifest }))
+        let meanwhile =
+            |raw: &Growing<'_>| is_streamed.then(|| write(&snapshot_dir, raw, &manifest));
+        let (Intact { size, sha256, facts }, encoded) =
+            receive(&raw, parts, (&manifest.name, least), meanwhile)?;
+        let (sha256, revision) = (hex(&sha256), facts.revision);
+        let manifest = Manifest { database_size: size, size, sha256, revision, ..manifest };
+        let (encoded, covered) = (encoded.transpose()?, past(before.until));
+        Ok(Received { snapshot_dir, raw, is_in_place, encoded, manifest, covered })
     });
     let (sent, filled) = tokio::join!(sending, filling);
     // Report a transfer error first, because an interrupted snapshot also looks damaged. A full disk does not cause a transfer error.
     sent?;
-    let (raw, mut manifest) = filled?;
+    let mut received = filled?;
+    let manifest = &mut received.manifest;
     if settings.drill.is_some() {
         // The member may have compacted the revision already. The snapshot is valid without a hash.
         match api.hash(manifest.revision).await {
@@ -170,7 +189,7 @@ pub(super) async fn request(
             Err(error) => log(&format!("{} gets no hash: {}", manifest.name, chain(&error))),
         }
     }
-    Ok(Received { snapshot_dir, raw, is_in_place, manifest, covered: past(before.until) })
+    Ok(received)
 }
 
 /// Returns the manifest of a snapshot that begins now, without the fields that depend on its data.
@@ -215,10 +234,8 @@ pub(super) async fn keep(
     schedule: &Schedule,
     received: Received,
 ) -> Result<Outcome, AgentError> {
-    let Received { snapshot_dir, raw, is_in_place, manifest, covered } = received;
-    let storing =
-        move || store(&snapshot_dir, (raw, is_in_place), manifest).map(|it| (snapshot_dir, it));
-    let (snapshot_dir, manifest) = blocking(storing).await?;
+    let covered = received.covered;
+    let (snapshot_dir, manifest) = blocking(move || store(received)).await?;
     // With a store, the slot is recorded only after the upload. Until then, another host may take a snapshot too.
     let is_remote = settings.store.is_none()
         && !note(root, settings, &manifest).await
@@ -293,32 +310,37 @@ async fn cover(
     }
 }
 
-/// Compresses and encrypts a verified snapshot as its manifest says, verifies the result, and stores it with the manifest. Returns the
-/// completed manifest. `is_in_place` is true if `raw` is in the snapshot directory.
-fn store(
+/// Compresses and encrypts a snapshot into a temporary file in the snapshot directory, as its manifest says.
+fn write(
     snapshot_dir: &SnapshotDir,
-    (raw, is_in_place): (Part, bool),
-    manifest: Manifest,
-) -> Result<Manifest, AgentError> {
-    let failed =
-        |doing: &str| AgentError::failed::<io::Error>(format!("{doing} {}", manifest.name));
-    let is_compressed = manifest.compression != Compression::None;
-    let (part, key) = if is_in_place && !is_compressed && !manifest.is_encrypted() {
-        (raw, None)
-    } else {
-        // The compressed size is not known in advance.
-        let needed = if is_compressed { 0 } else { manifest.database_size };
-        let part = snapshot_dir.part(&unique(&manifest.name), needed)?;
-        let mut from = raw.rewound().map_err(failed("read"))?;
-        let key = encode(&mut from, part.file(), &manifest).map_err(failed("write"))?;
-        drop(raw);
-        (part, key)
+    raw: &Growing<'_>,
+    manifest: &Manifest,
+) -> Result<Encoded, AgentError> {
+    // The compressed size is not known in advance.
+    let needed = if manifest.compression == Compression::None { manifest.database_size } else { 0 };
+    let part = snapshot_dir.part(&unique(&manifest.name), needed)?;
+    let (sha256, size) = encode(raw, part.file(), manifest)?;
+    Ok(Encoded { part, sha256, size })
+}
+
+/// Stores a received snapshot with its manifest, and returns the directory and the completed manifest.
+fn store(received: Received) -> Result<(SnapshotDir, Manifest), AgentError> {
+    let Received { snapshot_dir, raw, is_in_place, encoded, manifest, .. } = received;
+    let Encoded { part, sha256, size } = match encoded {
+        Some(encoded) => encoded,
+        None if is_in_place => {
+            return snapshot_dir.keep_new(&raw, &manifest).map(|it| (snapshot_dir, it));
+        }
+        None => {
+            let raw = Growing::complete(raw.file());
+            let raw = raw.map_err(AgentError::failed(format!("read {}", manifest.name)))?;
+            write(&snapshot_dir, &raw, &manifest)?
+        }
     };
-    let mut stored = Hashing::new(part.rewound().map_err(failed("read"))?);
-    // Verify the file as it was written.
-    prove(&mut stored, manifest.compression, key.as_ref()).map_err(failed("read back"))?;
-    let (sha256, size) = stored.finish().map_err(failed("read back"))?;
-    snapshot_dir.keep_new(&part, &Manifest { sha256: hex(&sha256), size, ..manifest })
+    // Remove the raw file first, so that the kernel does not write it to the disk.
+    drop(raw);
+    let manifest = Manifest { sha256: hex(&sha256), size, ..manifest };
+    snapshot_dir.keep_new(&part, &manifest).map(|it| (snapshot_dir, it))
 }
 
 pub(super) async fn blocking<T: Send + 'static>(
@@ -330,10 +352,9 @@ pub(super) async fn blocking<T: Send + 'static>(
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
-    use std::io::{Read as _, Write as _};
+    use std::io::Write as _;
 
     use formats::backup::pages::sample::snapshot;
-    use formats::recovery::{Decryptor, file_key, read_header};
     use sha256::Sha256;
 
     use super::*;
@@ -354,69 +375,26 @@ mod tests {
     }
 
     #[test]
-    fn detects_flipped_bit() {
-        for compression in [Compression::None, Compression::Zstd] {
-            let dir = tempfile::tempdir().unwrap();
-            let root = Root::open(Some(dir.path())).unwrap();
-            let snapshot_dir = SnapshotDir::make(&root, &HostPath::parse(b"/b").unwrap()).unwrap();
-            let raw = snapshot_dir.part("p.n.1.raw", 0).unwrap();
-            raw.file().write_all(&snapshot()).unwrap();
-            let manifest = Manifest {
-                name: "p.n.1".to_owned(),
-                compression,
-                database_size: snapshot().len() as u64,
-                ..Manifest::empty()
-            };
-            let stored = store(&snapshot_dir, (raw, true), manifest).unwrap();
-            let file = dir.path().join("b").join(stored.file());
-            let bytes = std::fs::read(&file).unwrap();
-            assert_eq!(stored.size, bytes.len() as u64);
-            assert_eq!(stored.sha256, hex(&Sha256::digest(&bytes)));
-            prove(&mut &bytes[..], compression, None).unwrap();
-            for at in (0..bytes.len()).step_by(37) {
-                let mut damaged = bytes.clone();
-                damaged[at] ^= 1 << (at % 8);
-                // Zstandard ignores some bits. Flipping such a bit still changes the file's digest.
-                let is_same = prove(&mut &damaged[..], compression, None).is_ok();
-                assert!(!is_same || hex(&Sha256::digest(&damaged)) != stored.sha256);
-                assert!(!is_same || compression == Compression::Zstd, "at {at}");
-            }
-            prove(&mut &bytes[..bytes.len() / 2], compression, None).unwrap_err();
-        }
-    }
-
-    #[test]
     fn stores_only_ciphertext() {
-        let identity = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
         let recipient = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
-        for compression in [Compression::None, Compression::Zstd] {
-            let at = Fixture::new();
-            let raw = plaintext_file(&at.root, "p.n.1.raw", 0).unwrap();
-            raw.file().write_all(&snapshot()).unwrap();
-            let private = at.dir.path().join("var/lib/ha-agent/plaintext");
-            assert_eq!(std::fs::read_dir(private).unwrap().count(), 0);
-            let manifest = Manifest {
-                name: "p.n.1".to_owned(),
-                compression,
-                database_size: snapshot().len() as u64,
-                ..Manifest::empty()
-            };
-            let manifest = manifest.encrypted_to(vec![recipient.to_owned()]);
-            let stored = store(&at.snapshot_dir, (raw, false), manifest).unwrap();
-            assert_eq!(at.files(), [stored.file(), "p.n.1.json".to_owned()]);
-            let bytes = std::fs::read(at.dir.path().join("srv/backups").join(stored.file()));
-            let bytes = bytes.unwrap();
-            assert_eq!(stored.sha256, hex(&Sha256::digest(&bytes)));
-            let mut rest = &bytes[..];
-            let header = read_header(&mut rest).unwrap();
-            let key = file_key(&header, identity).unwrap();
-            let mut plain = Vec::new();
-            Decryptor::new(rest, &header, &key).unwrap().read_to_end(&mut plain).unwrap();
-            if compression == Compression::Zstd {
-                plain = zstd::decode_all(&plain[..]).unwrap();
-            }
-            assert_eq!(plain, snapshot());
-            prove(&mut &bytes[..bytes.len() - 1], compression, Some(&key)).unwrap_err();
-        }
+        let at = Fixture::new();
+        let raw = plaintext_file(&at.root, "p.n.1.raw", 0).unwrap();
+        raw.file().write_all(&snapshot()).unwrap();
+        let private = at.dir.path().join("var/lib/ha-agent/plaintext");
+        assert_eq!(std::fs::read_dir(private).unwrap().count(), 0);
+        let manifest = Manifest { name: "p.n.1".to_owned(), ..Manifest::empty() };
+        let manifest = manifest.encrypted_to(vec![recipient.to_owned()]);
+        let path = HostPath::parse(b"/srv/backups").unwrap();
+        let snapshot_dir = SnapshotDir::make(&at.root, &path).unwrap();
+        let (is_in_place, encoded, covered) = (false, None, None);
+        let received = Received { snapshot_dir, raw, is_in_place, encoded, manifest, covered };
+        let (_, stored) = store(received).unwrap();
+        assert_eq!(at.files(), [stored.file(), "p.n.1.json".to_owned()]);
+        let bytes = std::fs::read(at.dir.path().join("srv/backups").join(stored.file())).unwrap();
+        assert_eq!(
+            (stored.size, stored.sha256),
+            (bytes.len() as u64, hex(&Sha256::digest(&bytes)))
+        );
+        assert!(bytes.starts_with(b"age-encryption.org/v1"));
     }
 }

@@ -132,10 +132,7 @@ async fn tidy(
 ) -> Result<(), AgentError> {
     let all = store.list(settings.selection()).await?;
     let trusted = trusted_until(schedule, covered, clock::seconds());
-    for found in surplus(&settings.retention, schedule, &all, trusted) {
-        store.forget(found).await?;
-    }
-    Ok(())
+    store.forget(surplus(&settings.retention, schedule, &all, trusted).collect()).await
 }
 
 /// Creates the client for the store in the settings.

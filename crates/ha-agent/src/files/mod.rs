@@ -4,6 +4,7 @@ pub(super) mod accounts;
 pub(super) mod calls;
 pub(super) mod directory;
 pub(crate) mod flock;
+pub(crate) mod growing;
 pub(super) mod mount;
 pub(super) mod move_aside;
 pub(crate) mod name;

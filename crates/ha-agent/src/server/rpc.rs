@@ -21,7 +21,7 @@ use crate::network::{address_conflicts, dial, forward, oidc, port_check};
 use crate::pki::{self, admin_bindings, recovery};
 use crate::state::record;
 use crate::system::{binaries, clock, machine_id, run, self_install, services, users};
-use crate::{artifacts, facts, packages, restore, sandbox};
+use crate::{artifacts, facts, packages, restore, sandbox, transfer};
 
 /// The version of the message format. Increase it when an older client would misinterpret a message.
 pub(crate) const FORMAT: u32 = 1;
@@ -81,6 +81,10 @@ impl Agent for Rpc {
     async fn heartbeat(&self, _: Request<HeartbeatRequest>) -> Answer<HeartbeatReply> {
         self.host.life.beat();
         answer(HeartbeatReply {})
+    }
+
+    async fn transfers(&self, _: Request<TransfersRequest>) -> Answer<TransfersReply> {
+        answer(TransfersReply { transfers: transfer::running() })
     }
 
     async fn facts(&self, request: Request<FactsRequest>) -> Answer<FactsReply> {

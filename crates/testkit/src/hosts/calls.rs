@@ -29,6 +29,10 @@ impl Agent for Calls {
         Ok(Response::new(HeartbeatReply {}))
     }
 
+    async fn transfers(&self, _: Request<TransfersRequest>) -> Answer<TransfersReply> {
+        Ok(Response::new(TransfersReply::default()))
+    }
+
     async fn facts(&self, request: Request<FactsRequest>) -> Answer<FactsReply> {
         // Injected failures apply only to calls that change the host.
         self.host.comes(None);
@@ -158,10 +162,9 @@ impl Agent for Calls {
     ) -> Answer<Self::FetchArtifactStream> {
         let FetchArtifactRequest { claim, artifact, url, .. } = request.into_inner();
         let fetched = self.change(claim, format!("fetch {url}"), |state| {
-            Ok(Fetched { changed: state.install(&artifact.unwrap_or_default()) })
+            Ok(FetchArtifactReply { changed: state.install(&artifact.unwrap_or_default()) })
         });
-        let fetched = fetch_artifact_reply::Message::Fetched(fetched.await?.into_inner());
-        let reply = FetchArtifactReply { message: Some(fetched) };
+        let reply = fetched.await?.into_inner();
         Ok(Response::new(Box::pin(iter([Ok(reply)])) as Self::FetchArtifactStream))
     }
 

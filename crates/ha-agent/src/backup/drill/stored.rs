@@ -22,6 +22,7 @@ use crate::backup::upload;
 use crate::error::AgentError;
 use crate::files::path_handle::{HostPath, Root};
 use crate::system::clock;
+use crate::transfer::Transfer;
 
 /// The delay before a snapshot that looks damaged is listed again. Its files may just have been in the middle of being added or removed.
 const RECHECK: Duration = Duration::from_secs(2);
@@ -97,7 +98,8 @@ pub(super) async fn verify(
 fn read(from: impl Read, manifest: &Manifest, into: Option<&File>) -> Result<(), AgentError> {
     let name = &manifest.name;
     let damaged = |why: &str| AgentError::Refused(format!("{name} is damaged: {why}"));
-    let mut stored = Hashing::new(from);
+    let transfer = Transfer::begin(format!("verifying {name}"), manifest.size);
+    let mut stored = Hashing::new(transfer.of(from));
     let unpacked = into.map(|file| decompress(&mut stored, manifest, file)).transpose();
     let (digest, size) = stored.finish().map_err(AgentError::failed(format!("read {name}")))?;
     // Damage also makes the decompression fail, with a less helpful message.
@@ -154,7 +156,6 @@ mod tests {
     use sha256::Sha256;
 
     use super::*;
-    use crate::backup::encoding::encode;
     use crate::backup::fake_bucket::{bucket, keys, serve_bucket};
     use crate::backup::snapshot_dir::tests::{Fixture, settings};
 
@@ -167,8 +168,7 @@ mod tests {
             database_size: snapshot().len() as u64,
             ..Manifest::empty()
         };
-        let mut data = Vec::new();
-        encode(&mut &snapshot()[..], &mut data, &manifest).unwrap();
+        let data = zstd::encode_all(&snapshot()[..], 0).unwrap();
         let (size, sha256) = (data.len() as u64, hex(&Sha256::digest(&data)));
         (data, Manifest { size, sha256, ..manifest })
     }

@@ -11,6 +11,7 @@ use crate::backup::snapshot::{DIGEST, Pages};
 use crate::error::AgentError;
 use crate::files::path_handle::{HostPath, Root};
 use crate::restore::temp_file::Draft;
+use crate::transfer::Transfer;
 
 /// Maximum number of bytes after the last page. bbolt allocates 16 MiB ahead.
 const MAX_UNUSED: u64 = if cfg!(test) { 1 << 20 } else { 1 << 30 };
@@ -72,6 +73,8 @@ impl Database {
         let (mut meta_pages, meta_size) = (Vec::new(), head.meta_pages.len() as u64);
         input.by_ref().take(meta_size).read_to_end(&mut meta_pages)?;
         let rest = input.by_ref().take(head.size - meta_size);
+        let is_snapshot = meta_pages == head.meta_pages;
+        let transfer = Transfer::begin(format!("unpacking into {into}"), head.size);
         let mut pages = head.meta_pages.as_slice().chain(rest);
         let write = |part: &[u8]| {
             let mut file = draft.part.file();
@@ -83,8 +86,15 @@ impl Database {
             if length == 0 {
                 break;
             }
-            digest.update(&buffer[..length]);
+            if !is_snapshot {
+                digest.update(&buffer[..length]);
+            }
             write(&buffer[..length])?;
+            transfer.advance(length);
+        }
+        // The pages of a snapshot are copied unchanged, so the proof has already hashed them.
+        if is_snapshot {
+            digest = input.proof.hasher();
         }
         let trailer = digest.clone().finalize();
         digest.update(trailer);
@@ -98,7 +108,7 @@ impl Database {
             draft,
             digest: digest.finalize(),
             pages: head.size,
-            is_snapshot: meta_pages == head.meta_pages,
+            is_snapshot,
             input_size: input.size,
             proof: input.proof,
         })

@@ -7,7 +7,7 @@ mod format;
 mod layers;
 
 use std::fs::File;
-use std::io::{self, Seek as _};
+use std::io;
 use std::sync::Arc;
 
 use agent_api::{SecretEncryption, UnpackSnapshotReply, UnpackSnapshotRequest};
@@ -19,6 +19,7 @@ use sha256::hex;
 use self::database::Verified;
 use crate::backup::Hashing;
 use crate::error::AgentError;
+use crate::files::growing::{Growing, both};
 use crate::files::observe;
 use crate::files::path_handle::{HostPath, Root};
 use crate::server::change::{Host, JournaledChange};
@@ -96,10 +97,13 @@ fn unpack(
     let Some((file, _)) = observe::open(&root.handle(from)?)? else {
         return Err(Stop::Unusable("the file does not exist".to_owned()));
     };
-    if let Some(manifest) = &manifest {
-        compare_stored(&file, manifest)?;
-    }
-    let database = layers::extract(root, &file, key, &HostPath::parse(&request.into)?)?;
+    let into = HostPath::parse(&request.into)?;
+    let (database, compared) = both(
+        || layers::extract(root, &file, key, &into),
+        || manifest.as_ref().map_or(Ok(()), |it| compare_stored(&file, it)),
+    );
+    // Damage also makes the extraction fail, with a less helpful message.
+    let database = compared.and(database)?;
     let Verified { draft, digest, size, facts, survey } =
         database.verify(request.allow_missing_checksum).map_err(Stop::Unusable)?;
     match &manifest {
@@ -133,10 +137,9 @@ fn unpack(
     })
 }
 
-/// Compares the stored bytes with the size and digest in the manifest, and rewinds the file.
-fn compare_stored(mut file: &File, manifest: &Manifest) -> Result<(), Stop> {
-    let (sha256, size) = Hashing::new(file).finish()?;
-    file.rewind()?;
+/// Compares the stored bytes with the size and digest in the manifest.
+fn compare_stored(file: &File, manifest: &Manifest) -> Result<(), Stop> {
+    let (sha256, size) = Hashing::new(Growing::complete(file)?.reader()).finish()?;
     let difference = if size != manifest.size {
         format!("it has {size} bytes instead of {}", manifest.size)
     } else if hex(&sha256) != manifest.sha256 {
