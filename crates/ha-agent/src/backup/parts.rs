@@ -20,15 +20,23 @@ use super::take::blocking;
 use crate::error::AgentError;
 use crate::transfer::Transfer;
 
-/// The size of a part. It is the minimum that S3 accepts for all parts but the last (Amazon S3 multipart upload limits). The maximum of
-/// 10,000 parts is more than etcd can hold.
+/// The size of the parts of all but very large snapshots. It is the minimum that S3 accepts for all parts but the last (Amazon S3
+/// multipart upload limits).
 const PART: u64 = 5 << 20;
-/// The number of parts that are uploaded at the same time, and so held in memory.
-const AT_ONCE: usize = 4;
-/// Parts are uploaded one by one if the first takes longer than this. Several would share the slow link, and time out.
+/// The maximum number of parts. versitygw lists the parts of an object in an extended attribute, and on ext4 that holds about 800.
+const MAX_PARTS: u64 = 512;
+/// The maximum number of parts that are uploaded at the same time, and the maximum of their total size.
+const AT_ONCE: u64 = 4;
+const IN_MEMORY: u64 = 40 << 20;
+/// Parts are uploaded one by one if [`PART`] bytes take longer than this. Several would share the slow link, and time out.
 const SLOW: Duration = Duration::from_secs(STALL.as_secs() / 12);
 /// The assumed speed in bytes per second of a slow server that joins the parts into one object. Some send nothing in that time.
 const JOIN_SPEED: u64 = 10 << 20;
+
+/// Returns the multiple of [`PART`] that is the size of the parts of a file.
+fn scale(size: u64) -> u32 {
+    size.div_ceil(PART * MAX_PARTS).max(1).try_into().unwrap_or(u32::MAX)
+}
 
 /// Uploads `file` as the object `name`. The object appears only if the file has the digest in its manifest.
 pub(super) async fn send(
@@ -64,19 +72,20 @@ impl Upload<'_> {
     async fn in_parts(&self, id: &MultipartId, mut parts: Parts<'_>) -> Result<(), AgentError> {
         let Manifest { name, size, .. } = parts.manifest;
         let transfer = &Transfer::begin(format!("uploading {name}"), *size);
+        let client = &self.objects.patient(STALL * (scale(*size) - 1))?;
         let put = |index, part: Bytes| async move {
             let length = part.len();
-            let put = self.objects.current.put_part(&self.at, id, index, part.into()).await;
+            let put = client.put_part(&self.at, id, index, part.into()).await;
             put.inspect(|_| transfer.advance(length)).map_err(self.failed())
         };
         let mut first = Box::pin(put(0, parts.next().await?.unwrap_or_default()));
-        let (first, at_once) = match timeout(SLOW, &mut first).await {
-            Ok(done) => (done?, AT_ONCE),
+        let (first, at_once) = match timeout(SLOW * scale(*size), &mut first).await {
+            Ok(done) => (done?, (IN_MEMORY / parts.part_size()).clamp(1, AT_ONCE)),
             Err(_) => (first.await?, 1),
         };
         let (mut sent, mut running): (Vec<PartId>, _) = (vec![first], FuturesOrdered::new());
         loop {
-            while running.len() < at_once
+            while (running.len() as u64) < at_once
                 && let Some(part) = parts.next().await?
             {
                 running.push_back(put(sent.len() + running.len(), part));
@@ -104,8 +113,13 @@ struct Parts<'a> {
 }
 
 impl Parts<'_> {
+    fn part_size(&self) -> u64 {
+        PART * u64::from(scale(self.manifest.size))
+    }
+
     async fn next(&mut self) -> Result<Option<Bytes>, AgentError> {
-        let (offset, length) = (self.offset, (self.manifest.size - self.offset).min(PART));
+        let (offset, length) =
+            (self.offset, (self.manifest.size - self.offset).min(self.part_size()));
         if length == 0 {
             return Ok(None);
         }
@@ -168,6 +182,12 @@ mod tests {
         let joined = parts.lock().unwrap().values().cloned().collect::<Vec<_>>().concat();
         let method = heads.lock().unwrap().last().unwrap().split(' ').next().unwrap().to_owned();
         (is_sent, joined, method)
+    }
+
+    #[test]
+    fn limits_number_of_parts() {
+        let sizes = [0, PART * MAX_PARTS, PART * MAX_PARTS + 1, 7 << 30, 8 << 30];
+        assert_eq!(sizes.map(scale), [1, 1, 2, 3, 4]);
     }
 
     #[tokio::test]
