@@ -12,8 +12,8 @@ use super::{NodesEnv, VERSION, hosts};
 /// The tests of the API machinery, of authentication and authorization, and of traffic between nodes.
 const FOCUS: &str = r"(\[sig-(api-machinery|auth)\]|two untainted nodes|Granular Checks: Pods|Services should .*(functioning NodePort|session affinity|serve )).*\[Conformance\]";
 
-/// This test needs images of the sample API server and of etcd.
-const SKIP: &str = "Sample API Server";
+/// The first of these tests needs images of the sample API server and of etcd. The second always pulls its image from a registry.
+const SKIP: &str = "Sample API Server|establish an mTLS connection";
 
 #[test]
 #[ignore = "minutes: run by `make soak`"]
@@ -43,6 +43,14 @@ fn passes_conformance_tests() {
     let passed = report.split_once("SUCCESS! -- ").unwrap().1.split(' ').next().unwrap();
     let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guides/nodes.md"));
     assert!(page.unwrap().contains(&format!("passes {passed} conformance tests")), "{report}");
+
+    // The way back from an upgrade begins with the nodes.
+    env.pool["version"] = PREVIOUS.into();
+    env.example().apply_until_clean();
+    for node in ["w1", "w2"] {
+        env.until(&format!("get node {node} -o jsonpath={{..kubeletVersion}}"), PREVIOUS);
+    }
+    env.until("get deployment hello", "2/2");
 }
 
 /// Creates the cluster with the previous minor version, and upgrades it in two steps. The nodes also get the archive `images`.
@@ -50,7 +58,11 @@ fn upgrade(env: &mut NodesEnv<'_>, images: &str) {
     let versions = |env: &NodesEnv<'_>| {
         let kubelets = env.kubectl("get nodes -o jsonpath={..kubeletVersion}");
         let add_ons = env.kubectl("-n kube-system get deployment,daemonset -o jsonpath={..image}");
-        format!("{kubelets} {add_ons}")
+        // kubectl visits the fields of an object in a random order.
+        let mut all: Vec<_> =
+            kubelets.split_whitespace().chain(add_ons.split_whitespace()).collect();
+        all.sort_unstable();
+        all.join(" ")
     };
     env.use_version(PREVIOUS);
     env.example().apply_until_clean();
