@@ -1,5 +1,5 @@
-//! Taking one snapshot from the local etcd member. Its verification, its compression and the check of the result all
-//! run while it is received.
+//! Taking one snapshot from the local etcd member. Its verification, its compression and the check of the result all run while it is
+//! received.
 //!
 //! If a store is configured, the snapshot stays on disk until `upload` has copied it there.
 

@@ -1,9 +1,9 @@
 //! The SSH transport: connects, verifies the host key, logs in, installs and starts the agent, and returns its stdin and stdout.
 //!
-//! Reading order: `session` connects hop by hop, and `bastions` limits the number of sessions with a bastion.
-//! For each hop, `wire` carries the bytes, `host_key` verifies the server against
-//! `known_hosts`, and `authenticate` logs in with a key that `private_key` has parsed; `rsa` signs with RSA keys. On the final host,
-//! `start` runs the `script` that installs and starts the agent, and `stdio` is the resulting stream. `error` lists the failures.
+//! Reading order: `session` connects hop by hop, and `bastions` limits the number of sessions with a bastion. For each hop, `wire` carries
+//! the bytes, `host_key` verifies the server against `known_hosts`, and `authenticate` logs in with a key that `private_key` has parsed;
+//! `rsa` signs with RSA keys. On the final host, `start` runs the `script` that installs and starts the agent, and `stdio` is the resulting
+//! stream. `error` lists the failures.
 //!
 //! Before connecting, [`locate`] applies the connection's OpenSSH configuration file, if it has one. If the first hop has a
 //! `proxy_command`, `proxy_process` runs it in place of a TCP connection.
