@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use agent_api::ObjectStore;
 use formats::backup::{Bucket, Keys};
 use harness::binaries::binaries;
-use harness::local_etcd::Local;
+use harness::local_hosts::LocalHosts;
 
 const VERSION: &str = "1.8.0";
 pub(crate) const BUCKET: &str = "backups";
@@ -38,7 +38,7 @@ pub(crate) struct Gateway {
 
 impl Gateway {
     /// Starts the store and its proxy. Returns `None` and prints a notice if the versitygw binary is missing.
-    pub(crate) fn new(on: &Local) -> Option<Self> {
+    pub(crate) fn new(on: &LocalHosts) -> Option<Self> {
         let home = binaries("versitygw", VERSION)?;
         let (behind, front) = ((on.number(200), 7070).into(), (on.number(201), 7070).into());
         let front: SocketAddr = front;
