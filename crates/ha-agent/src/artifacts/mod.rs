@@ -50,12 +50,19 @@ const WAITING: usize = 8;
 
 type Answers = mpsc::Sender<Result<FetchArtifactReply, Status>>;
 
-/// Downloads and installs an artifact. Sends the result to `answers`, and stops early if that channel is closed.
-pub(super) async fn fetch(host: &Arc<Host>, request: FetchArtifactRequest, answers: Answers) {
-    let fetched = fetch_to_end(host, request, answers.clone()).await;
-    let answer = fetched.map(|changed| FetchArtifactReply { changed });
-    // Sending fails only if the client has disconnected.
-    let _ = answers.send(answer.map_err(Status::from)).await;
+/// Downloads and installs an artifact in the background. Returns a channel for the result; dropping it cancels the download.
+pub(super) fn fetch(
+    host: Arc<Host>,
+    request: FetchArtifactRequest,
+) -> mpsc::Receiver<Result<FetchArtifactReply, Status>> {
+    let (answers, result) = mpsc::channel(1);
+    tokio::spawn(async move {
+        let fetched = fetch_to_end(&host, request, answers.clone()).await;
+        let answer = fetched.map(|changed| FetchArtifactReply { changed });
+        // Sending fails only if the client has disconnected.
+        let _ = answers.send(answer.map_err(Status::from)).await;
+    });
+    result
 }
 
 async fn fetch_to_end(

@@ -370,9 +370,7 @@ impl Agent for Rpc {
         &self,
         request: Request<FetchArtifactRequest>,
     ) -> Answer<Self::FetchArtifactStream> {
-        let (sender, answers) = mpsc::channel(WAITING);
-        let host = Arc::clone(&self.host);
-        tokio::spawn(async move { artifacts::fetch(&host, request.into_inner(), sender).await });
+        let answers = artifacts::fetch(Arc::clone(&self.host), request.into_inner());
         answer(Box::pin(ReceiverStream::new(answers)) as Self::FetchArtifactStream)
     }
 
