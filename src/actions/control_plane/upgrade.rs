@@ -24,7 +24,8 @@ pub struct Usage {
     pub silent: Vec<String>,
 }
 
-/// Asks every API server, because each one counts only its own requests.
+/// Returns the deprecated APIs that clients use, and the versions of the kubelets. Asks every API server, because each one knows only the
+/// requests that it has served.
 pub async fn usage(fleet: &Fleet, access: &Access) -> Usage {
     let answers = fleet.observe(async |key, host| {
         let failed = |error| HostError::Failed {

@@ -10,7 +10,7 @@ use std::thread;
 /// Readers are woken once this many new bytes are written.
 const STEP: u64 = 1 << 20;
 
-/// A file, and the part of it that readers may read.
+/// A file that may still be being written. Its readers wait for more data instead of stopping at its current end.
 #[derive(Debug)]
 pub(crate) struct Growing<'a> {
     file: &'a File,

@@ -1,6 +1,7 @@
 //! The sessions with bastions. Each host gets its own until a route has [`MAX_SESSIONS`], and further hosts share those.
 //!
 //! sshd drops some logins at random while ten are in progress (`MaxStartups`), so a large node pool cannot log in once for each host.
+//! A [`Lane`] holds one of these sessions for all hosts that share it.
 #![expect(clippy::disallowed_methods, reason = "tells an old failure from a recent one")]
 
 use std::collections::HashMap;
@@ -50,8 +51,8 @@ impl Bastions {
 }
 
 impl Lane {
-    /// Returns the open session of this lane, or awaits `login`. All callers that have waited for a failed login get its error, so a dead
-    /// bastion costs one timeout.
+    /// Returns the open session with the bastion, or else logs in by awaiting `login`. If that fails, the callers that were waiting get
+    /// the same error instead of trying in turn, so an unreachable bastion costs one timeout.
     pub(super) async fn enter(
         &self,
         login: impl Future<Output = Result<Entered, At>>,
