@@ -14,25 +14,10 @@
     reason = "a program of its own, which uses a part of what benchmarks share"
 )]
 
-// `api`, `cluster` and `machines` are the simulated Kubernetes cluster of the provider's unit tests.
-#[path = "../src/resources/node_pool/fault_injection/api.rs"]
-mod api;
-#[path = "../src/resources/node_pool/fault_injection/cluster.rs"]
-mod cluster;
 mod comparison;
 mod floor;
-#[path = "../src/actions/machines.rs"]
-mod machines;
 mod relay;
 mod report;
-mod workers;
-
-/// The items that `cluster` imports from the provider.
-mod actions {
-    pub(crate) use terraform_provider_ha::actions::stamp_path;
-
-    pub(crate) use crate::machines;
-}
 
 use std::env;
 use std::fmt::Write as _;
@@ -57,7 +42,6 @@ fn main() -> ExitCode {
     let arguments: Vec<_> = env::args().skip(1).collect();
     outcome(match arguments.as_slice() {
         [mode, address] if mode == relay::MODE => relay::serve(address, ROUND_TRIP),
-        [mode, count] if mode == workers::MODE => workers::serve(count),
         _ => measure(),
     })
 }
@@ -76,10 +60,6 @@ fn measure() -> Result<()> {
         eprintln!("{row}");
         writeln!(table, "{row}")
     };
-    for count in [10, 100] {
-        let [near, far] = workers::measure(count)?;
-        add(&format!("{count} simulated workers"), [None, Some(near), None, Some(far)])?;
-    }
     for count in [3, 5, 7] {
         let ([apply, plan], [far_apply, far_plan]) = (etcd(count, false)?, etcd(count, true)?);
         add(&format!("etcd with {count} members"), [apply, plan, far_apply, far_plan].map(Some))?;

@@ -1,9 +1,37 @@
-//! Plans of a node pool on hosts in memory, without an engine. The control plane and the settings of the pool are those in
-//! `tests/fixtures/released/4156378d`.
+//! Benchmark of a node pool on hosts in memory, without an engine. Writes its table into docs/benchmarks.md. The control plane and the
+//! settings of the pool are those in `tests/fixtures/released/4156378d`.
+#![cfg(target_os = "linux")]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stderr,
+    dead_code,
+    reason = "a program of its own, which uses a part of what benchmarks share"
+)]
 
+// `api`, `cluster` and `machines` are the simulated Kubernetes cluster of the provider's unit tests.
+#[path = "../src/resources/node_pool/fault_injection/api.rs"]
+mod api;
+#[path = "../src/resources/node_pool/fault_injection/cluster.rs"]
+mod cluster;
+mod comparison;
+#[path = "../src/actions/machines.rs"]
+mod machines;
+mod report;
+
+/// The items that `cluster` imports from the provider.
+mod actions {
+    pub(crate) use terraform_provider_ha::actions::stamp_path;
+
+    pub(crate) use crate::machines;
+}
+
+use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitCode, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{env, fs};
@@ -22,58 +50,90 @@ use tfplugin::value::Datum;
 use tfplugin::wire::notation::datum;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{API_CERTIFICATE, Cluster};
-use crate::machines::Machines;
-use crate::report::{Result, median};
-use crate::{PLANS, ROUND_TRIP};
+use self::cluster::{API_CERTIFICATE, Cluster};
+use self::comparison::load;
+use self::machines::Machines;
+use self::report::{Result, median, memory, outcome, report};
 
 /// The first argument that starts the benchmark binary as the process with the simulated hosts.
-pub(crate) const MODE: &str = "workers";
+const MODE: &str = "pool";
+/// Number of plans that are measured.
+const PLANS: usize = 3;
+/// The delay before each call to the agent of a distant host.
+const ROUND_TRIP: Duration = Duration::from_millis(100);
+/// The version of the kubelets before and after the upgrade.
+const VERSIONS: [&str; 2] = ["1.34.4", "1.34.5"];
 
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/released/4156378d");
 /// The address of the control plane's host in the fixture.
 const SERVER: &str = "10.77.0.10";
 
-/// Returns the seconds of a plan without a change for `count` workers: without a delay, and with one before each call to an agent.
-pub(crate) fn measure(count: usize) -> Result<[f64; 2]> {
-    // The provider takes its login and the place of its inventory from the environment, so it runs in a process of its own.
-    let home = tempfile::tempdir()?;
-    let mut command = Command::new(env::current_exe()?);
-    command.arg(MODE).arg(count.to_string()).stderr(Stdio::inherit());
-    command.env("HOME", home.path()).env("HA_LOG_DIRECTORY", home.path());
-    let output = command.env("SSH_AUTH_SOCK", home.path().join("unused")).output()?;
-    if !output.status.success() {
-        return Err(format!("the plans of {count} workers: {}", output.status).into());
-    }
-    Ok(serde_json::from_slice(&output.stdout)?)
+fn main() -> ExitCode {
+    let arguments: Vec<_> = env::args().skip(1).collect();
+    outcome(match arguments.as_slice() {
+        [mode, count] if mode == MODE => print_row(count),
+        _ => publish(),
+    })
 }
 
-/// Creates a pool of `count` workers, and prints the result of [`measure`] as JSON.
-pub(crate) fn serve(count: &str) -> Result<()> {
-    let pool = Pool::new(count.parse()?)?;
+fn publish() -> Result<()> {
+    let mut table = format!(
+        "Load average {} before it began; one apply of each operation, and the median of {PLANS} plans.\n\n\
+         | workers | join | plan | plan, {} ms | upgrade | memory |\n| ---: | ---: | ---: | ---: | ---: | ---: |\n",
+        load()?,
+        ROUND_TRIP.as_millis()
+    );
+    for count in ["10", "100", "1000"] {
+        // The provider takes its login and the place of its inventory from the environment, so it runs in a process of its own.
+        let home = tempfile::tempdir()?;
+        let mut command = Command::new(env::current_exe()?);
+        command.args([MODE, count]).stderr(Stdio::inherit());
+        command.env("HOME", home.path()).env("HA_LOG_DIRECTORY", home.path());
+        let output = command.env("SSH_AUTH_SOCK", home.path().join("unused")).output()?;
+        if !output.status.success() {
+            return Err(format!("the pool of {count} workers: {}", output.status).into());
+        }
+        writeln!(table, "{}", String::from_utf8(output.stdout)?)?;
+    }
+    eprintln!("{table}");
+    report("workers", &table)
+}
+
+/// Measures a pool of `count` workers, and prints its row of the table.
+fn print_row(count: &str) -> Result<()> {
+    let mut pool = Pool::new(count.parse()?)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let saved = runtime.block_on(pool.create())?;
-    let mut seconds = Vec::new();
-    for delay in [Duration::ZERO, ROUND_TRIP] {
+    let (saved, join) = runtime.block_on(pool.apply(None))?;
+    let mut plans = Vec::new();
+    for delay in [ROUND_TRIP, Duration::ZERO] {
         for host in pool.machines.hosts.values() {
             host.set_delay(delay);
         }
-        let plans = (0..PLANS).map(|_| runtime.block_on(pool.time_empty_plan(&saved)));
-        seconds.push(median(plans.collect::<Result<Vec<_>>>()?));
+        let seconds = (0..PLANS).map(|_| runtime.block_on(pool.time_empty_plan(&saved)));
+        plans.push(median(seconds.collect::<Result<Vec<_>>>()?));
     }
-    Ok(io::stdout().write_all(&serde_json::to_vec(&seconds)?)?)
+    pool.config["version"] = VERSIONS[1].into();
+    let (saved, upgrade) = runtime.block_on(pool.apply(Some(&saved)))?;
+    runtime.block_on(pool.time_empty_plan(&saved))?;
+    let memory = memory(&fs::read_to_string("/proc/self/status")?, "VmHWM")?;
+    let (near, far) = (plans[1], plans[0]);
+    Ok(write!(
+        io::stdout(),
+        "| {count} | {join:.2} s | {near:.2} s | {far:.2} s | {upgrade:.2} s | {memory:.0} MB |"
+    )?)
 }
 
 struct Pool {
     machines: Arc<Machines<Cluster>>,
     resource: Arc<dyn AnyResource<Client>>,
     provider: Json,
-    config: Datum,
+    config: Json,
 }
 
 impl Pool {
     fn new(count: usize) -> Result<Self> {
-        let workers: Vec<_> = (1..=count).map(|it| format!("10.77.0.{}", 10 + it)).collect();
+        let workers: Vec<_> =
+            (0..count).map(|it| format!("10.78.{}.{}", it / 250, 1 + it % 250)).collect();
         let addresses: Vec<_> = workers.iter().map(String::as_str).chain([SERVER]).collect();
         let machines = Machines::<Cluster>::new(&addresses);
         install_control_plane(&machines)?;
@@ -84,20 +144,25 @@ impl Pool {
         let pool = resources.find(|it| it["type"] == "ha_node_pool").ok_or("there is no pool")?;
         let released = &pool["instances"][0]["attributes"];
         let node = |(index, address): (usize, &String)| {
-            (format!("w{index}"), json!({ "host": { "address": address } }))
+            let host = json!({ "address": address, "instance_id": format!("i-{index}") });
+            (format!("w{index}"), json!({ "host": host }))
         };
         let nodes: Map<_, _> = workers.iter().enumerate().map(node).collect();
-        let mut config = json!({ "nodes": nodes, "deletion_protection": false });
-        for name in ["name", "version", "control_plane", "kubelet", "container_runtime"] {
+        let mut config =
+            json!({ "nodes": nodes, "version": VERSIONS[0], "max_unavailable": count / 10 });
+        for name in ["name", "control_plane", "kubelet", "container_runtime"] {
             config[name] = released[name].clone();
         }
 
-        let version = released["version"].as_str().ok_or("the pool has no version")?;
-        let kubelet = format!("v{version}/bin/linux/amd64/kubelet");
-        let provider = json!({ "artifacts": { "checksums": { kubelet: "a".repeat(64) } } });
+        let digest = |it| (format!("v{it}/bin/linux/amd64/kubelet"), Json::from("a".repeat(64)));
+        let provider =
+            json!({ "artifacts": { "checksums": Map::from_iter(VERSIONS.map(digest)) } });
         let resource = Arc::clone(&registry().resources["ha_node_pool"]);
-        let config = datum(&config, resource.schema().ty());
         Ok(Self { machines, resource, provider, config })
+    }
+
+    fn config(&self) -> Datum {
+        datum(&self.config, self.resource.schema().ty())
     }
 
     /// Returns a configured provider without open connections, as in a new process.
@@ -112,31 +177,30 @@ impl Pool {
 
     async fn plan(&self, client: &Client, prior: Option<&Saved>) -> Result<Saved> {
         let state = prior.map_or(Datum::Null, |it| it.state.clone());
-        let proposed = plan::propose(&self.resource.schema().attributes, &self.config, &state);
-        let planned = self.resource.plan(client, &self.config, prior, &proposed, &context()).await;
+        let config = self.config();
+        let proposed = plan::propose(&self.resource.schema().attributes, &config, &state);
+        let planned = self.resource.plan(client, &config, prior, &proposed, &context()).await;
         check(planned.diags)?;
         Ok(planned.saved)
     }
 
-    /// Creates the pool, and leaves the simulation paused, so that its work is not counted as the provider's.
-    async fn create(&self) -> Result<Saved> {
-        // The simulation visits every node at each call. With many nodes, it is much faster to advance it at intervals.
-        let machines = Arc::clone(&self.machines);
-        let ticker = tokio::spawn(async move {
-            loop {
-                machines.programs().is_paused = false;
-                machines.programs().is_paused = true;
-                tokio::time::sleep(Duration::from_millis(100)).await;
+    /// Creates or updates the pool, and returns its state and the seconds of the plan and the apply. Leaves the simulation paused.
+    async fn apply(&self, prior: Option<&Saved>) -> Result<(Saved, f64)> {
+        let simulation = tokio::spawn(Cluster::tick(Arc::clone(&self.machines)));
+        let began = Instant::now();
+        let (client, config) = (self.client().await?, self.config());
+        let planned = self.plan(&client, prior).await?;
+        let written = match prior {
+            None => self.resource.create(&client, &config, &planned, &context()).await,
+            Some(prior) => {
+                self.resource.update(&client, &config, &prior.state, &planned, &context()).await
             }
-        });
-        let client = self.client().await?;
-        let planned = self.plan(&client, None).await?;
-        let created = self.resource.create(&client, &self.config, &planned, &context()).await;
-        ticker.abort();
-        check(created.diags)?;
-        let mut saved = created.saved.ok_or("the pool was not created")?;
+        };
+        simulation.abort();
+        check(written.diags)?;
+        let mut saved = written.saved.ok_or("the apply has returned no state")?;
         saved.state = plan::without_steps(&self.resource.schema().attributes, saved.state);
-        Ok(saved)
+        Ok((saved, began.elapsed().as_secs_f64()))
     }
 
     /// Returns the seconds of a refresh and a plan, which must be empty.
@@ -166,6 +230,8 @@ fn install_control_plane(machines: &Machines<Cluster>) -> Result<()> {
     }
     let name = "control_plane-prod";
     let record = fs::read_to_string(format!("{FIXTURE}/hosts/a/var/lib/ha-agent/records/{name}"))?;
+    // The released range has room for 256 nodes.
+    let record = record.replace("10.244.0.0/16", "10.240.0.0/12");
     server.remember(name, 1, record.strip_prefix("format 1\n").ok_or("unknown record format")?);
     let subject = Subject { addresses: vec![SERVER.to_owned()], ..Subject::default() };
     server.issue_certificates(API_CERTIFICATE, &format!("{PKI}/ca"), &subject, 3600);
@@ -173,7 +239,7 @@ fn install_control_plane(machines: &Machines<Cluster>) -> Result<()> {
 }
 
 fn context() -> Context {
-    Context::new(CancellationToken::new(), Duration::from_mins(3))
+    Context::new(CancellationToken::new(), Duration::from_mins(20))
 }
 
 fn check(diagnostics: Diagnostics) -> Result<()> {

@@ -3,6 +3,7 @@
 
 mod agent_service;
 pub mod backup;
+mod batch;
 mod binaries;
 pub mod ca_rotation;
 pub mod control_plane;
@@ -33,6 +34,7 @@ pub mod preinstall;
 pub mod programs;
 mod renewal;
 mod services;
+mod short_record;
 mod signing;
 
 pub use self::hosts::{
@@ -45,4 +47,5 @@ pub use self::ownership::{
     Marker, Recorded, Unrecorded, interrupted_creation_id, record_name, recorded, write_record,
 };
 pub use self::services::{Act, Running, remove_service, run_service, stamp, stamp_path};
+pub use self::short_record::holders;
 pub use self::signing::Issued;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use host::{HostError, Locked};
+use host::{HostError, HostName, Locked};
 use planner::host::Owner;
 use serde_json::{Map, Value as Json};
 
+use super::short_record::{holders, shorten};
 use super::{Marker, Recorded, interrupted_creation_id, record_name, write_record};
 use crate::engine::record::{Claim, Record};
 
@@ -18,6 +19,8 @@ pub struct OwnedResource {
     pub id: String,
     /// The configuration for the record.
     pub applied: Map<String, Json>,
+    /// The configuration for the hosts that store a short record, if there are any.
+    short: Option<Map<String, Json>>,
 }
 
 impl OwnedResource {
@@ -30,17 +33,34 @@ impl OwnedResource {
             id: (!is_new).then(|| id.to_owned()),
             given: Some(id.to_owned()),
         };
-        Self { claim, id: id.to_owned(), applied }
+        Self { claim, id: id.to_owned(), applied, short: None }
+    }
+
+    /// Lets most hosts store a record without the list of nodes, if that list is long.
+    #[must_use]
+    pub fn with_short_records(self) -> Self {
+        Self { short: shorten(&self.applied), ..self }
     }
 
     /// Builds the ownership record for a host, with an empty list of consumers.
     pub fn record(&self, complete: bool) -> Record {
+        self.record_with(&self.applied, complete)
+    }
+
+    /// Builds the record for one host of a resource [with short records](Self::with_short_records).
+    pub fn record_for(&self, host: &HostName, complete: bool) -> Record {
+        let is_holder = |it: &&_| holders(it).is_some_and(|it| it.contains_key(host.as_str()));
+        let short = self.short.as_ref().filter(|it| !is_holder(it));
+        self.record_with(short.unwrap_or(&self.applied), complete)
+    }
+
+    fn record_with(&self, applied: &Map<String, Json>, complete: bool) -> Record {
         Record {
             kind: self.claim.kind.clone(),
             name: self.claim.name.clone(),
             id: self.id.clone(),
             complete,
-            applied: self.applied.clone(),
+            applied: applied.clone(),
             consumers: BTreeSet::new(),
         }
     }
@@ -50,12 +70,15 @@ impl OwnedResource {
         match recorded {
             Recorded::Absent => Owner::Unowned,
             Recorded::OursUnfinished(_) => Owner::Unfinished,
-            Recorded::Ours(record) => {
-                Owner::Ours { is_current: is_same(&record.applied, &self.applied) }
-            }
+            Recorded::Ours(record) => Owner::Ours { is_current: self.is_current(record) },
             Recorded::Other(other) => Owner::Foreign(other.clone()),
             Recorded::Newer(format) => Owner::Newer(*format),
         }
+    }
+
+    /// Accepts a full record on any host, because earlier provider versions wrote no short ones.
+    fn is_current(&self, record: &Record) -> bool {
+        self.short.iter().chain([&self.applied]).any(|it| is_same(&record.applied, it))
     }
 
     /// Adopts the ID of an interrupted creation, if the markers show one. Returns true if the ID has changed. The hosts must then be
@@ -73,10 +96,10 @@ impl OwnedResource {
     pub async fn update_record(&self, host: &Locked) -> Result<(), HostError> {
         let records = host.records(&[&record_name(&self.claim)]).await?;
         let Recorded::Ours(found) = Recorded::of(&records, &self.claim) else { return Ok(()) };
-        if is_same(&found.applied, &self.applied) {
+        if self.is_current(&found) {
             return Ok(());
         }
-        let record = Record { consumers: found.consumers, ..self.record(true) };
+        let record = Record { consumers: found.consumers, ..self.record_for(host.name(), true) };
         write_record(host, &self.claim, &record).await
     }
 }

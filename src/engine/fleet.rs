@@ -225,12 +225,10 @@ impl Fleet {
     {
         let ask = &ask;
         let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
-        for (key, member) in &self.members {
-            if keys.contains(key) {
-                asked.push(Box::pin(async move {
-                    (key.clone(), self.ask_unlocked(key, member, ask).await)
-                }));
-            }
+        for (key, member) in keys.iter().filter_map(|it| self.members.get_key_value(it)) {
+            asked.push(Box::pin(async move {
+                (key.clone(), self.ask_unlocked(key, member, ask).await)
+            }));
         }
         gather(asked).await
     }

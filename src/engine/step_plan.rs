@@ -20,8 +20,10 @@ pub enum End<R> {
     Waits(String),
     /// The planner refuses to continue.
     Refused(R),
-    /// The steps repeat without end: the planner and the simulation disagree about a step's effect.
+    /// A step repeats without end: the planner and the simulation disagree about its effect.
     Endless,
+    /// The prediction has reached its maximum length, as in the upgrade of a large node pool.
+    TooLong,
 }
 
 impl<R> End<R> {
@@ -29,12 +31,12 @@ impl<R> End<R> {
     pub fn refusal(self) -> Option<R> {
         match self {
             Self::Refused(refusal) => Some(refusal),
-            Self::Done | Self::Waits(_) | Self::Endless => None,
+            Self::Done | Self::Waits(_) | Self::Endless | Self::TooLong => None,
         }
     }
 }
 
-/// Maximum number of predicted steps. Well above any real plan, such as seven members with ten steps each.
+/// Maximum number of predicted steps. Seven members need about ten steps each, so only a node pool reaches it.
 const MAX_STEPS: usize = 256;
 
 /// Predicts the steps of a run: repeatedly asks the planner `next` for a step, and simulates the step's effect with `apply`.
@@ -50,7 +52,7 @@ pub fn steps_of<O, S: Step, R>(
             Next::Wait(reason) => break End::Waits(reason),
             Next::Refuse(refusal) => break End::Refused(refusal),
             Next::Act(step) if steps.last() == Some(&step) => break End::Endless,
-            Next::Act(_) if steps.len() == MAX_STEPS => break End::Endless,
+            Next::Act(_) if steps.len() == MAX_STEPS => break End::TooLong,
             Next::Act(step) => {
                 apply(&mut observed, &step);
                 steps.push(step);
@@ -111,12 +113,11 @@ mod tests {
 
     #[test]
     fn detects_steps_that_undo_each_other() {
-        let count = |fleet| {
+        let outcome = |fleet| {
             let found = step_plan(fleet);
-            assert_eq!(found.end, End::Endless);
-            found.steps.len()
+            (found.steps.len(), found.end)
         };
-        assert_eq!(count("a:joined b:joined rivals"), MAX_STEPS);
-        assert_eq!(count("a:joined useless:start"), 1);
+        assert_eq!(outcome("a:joined b:joined rivals"), (MAX_STEPS, End::TooLong));
+        assert_eq!(outcome("a:joined useless:start"), (1, End::Endless));
     }
 }

@@ -32,7 +32,7 @@ use crate::actions::OwnedResource;
 use crate::actions::layer::Layer;
 use crate::actions::node_pool::{HostObservation, KIND, Pool, RunConfig};
 use crate::engine::preflight::Needs;
-use crate::engine::{ApprovedChanges, Fleet, Stopped, converge, plan_lines};
+use crate::engine::{ApprovedChanges, End, Fleet, Stopped, converge, plan_lines};
 use crate::provider::{Client, Unresolved};
 use crate::shared::explain::refused;
 use crate::shared::fleet::{HostSet, RunInputs};
@@ -167,6 +167,9 @@ impl HostResource for NodePool {
             .extend(download.map(|it| it.at(Path::root("container_runtime").attribute("version"))));
         if let Some(plan) = step_plan::step_plan(prior, planned, &change.private.needs) {
             change.steps = plan_lines(&plan.steps);
+            if plan.end == End::TooLong {
+                change.steps.push("continue in the same way with the remaining nodes".to_owned());
+            }
             errors.extend(
                 plan.end.refusal().map(|it| refused(it.title(), Some(Path::root("nodes")), &it)),
             );
@@ -206,6 +209,8 @@ impl HostResource for NodePool {
         private: &PrivateState,
         id: &str,
     ) -> Result<InputsOf<Self>, Unresolved> {
+        let is_wanted =
+            |name: &Name| wanted.nodes.known().is_some_and(|it| it.contains_key(name.as_str()));
         let HostSet { layouts, targets, locations } = HostSet::out(
             client,
             &private.common.host_key_pins,
@@ -215,7 +220,7 @@ impl HostResource for NodePool {
                 .chain(prior)
                 .flat_map(nodes)
                 .map(|(key, it)| (key, &it.host, &it.address)),
-            |name| nodes(wanted).any(|it| it.0 == name.as_str()),
+            is_wanted,
             |it, address| {
                 Ok(HostSettings {
                     name: it.name.clone(),
@@ -230,7 +235,8 @@ impl HostResource for NodePool {
             id,
             !wanted.id.is_known(),
             applied(wanted),
-        );
+        )
+        .with_short_records();
         let mut former_names = private.begun_names.clone();
         former_names.extend(prior.map(|it| it.name.or_default()));
         former_names.remove(&own.claim.name);

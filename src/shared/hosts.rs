@@ -1,5 +1,6 @@
 //! Validation of a resource's hosts as a set, and the address that each host uses in the cluster. Nothing here contacts a host.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -260,12 +261,12 @@ fn duplicates<'a>(
     summary: &str,
     value_of: impl Fn(&Host<'a>) -> Option<(String, Path)>,
 ) -> Diagnostics {
-    let mut seen: Vec<(String, &str)> = Vec::new();
+    let mut seen = BTreeMap::new();
     let mut errors = Diagnostics::new();
     for host in hosts {
         let Some((what, at)) = value_of(host) else { continue };
-        match seen.iter().find(|(it, _)| *it == what) {
-            Some((_, first)) => {
+        match seen.get(&what) {
+            Some(first) => {
                 let detail = format!("{first:?} and {:?} both have {what}.", host.key);
                 errors.push(
                     Diagnostic::error(summary, detail)
@@ -273,7 +274,7 @@ fn duplicates<'a>(
                         .hint("Use a different value for each host."),
                 );
             }
-            None => seen.push((what, host.key)),
+            None => drop(seen.insert(what, host.key)),
         }
     }
     errors
@@ -282,8 +283,6 @@ fn duplicates<'a>(
 #[cfg(test)]
 #[allow(clippy::needless_pass_by_value, reason = "the rows of a table are values")]
 mod tests {
-    use std::collections::BTreeMap;
-
     use serde_json::{Value as Json, json};
     use tfplugin::model;
     use tfplugin::model::{Model, decode};

@@ -1,4 +1,5 @@
-//! Import of a resource from any one of its hosts. Each host's record holds the whole configuration.
+//! Import of a resource from any one of its hosts. Each host's record holds the whole configuration, or names hosts whose
+//! records do.
 
 mod identity;
 mod notation;
@@ -6,6 +7,7 @@ mod notation;
 use host::{HostName, WaitPolicy};
 use tfplugin::api::ImportKey;
 use tfplugin::diagnostics::Diagnostic;
+use tfplugin::model::configured;
 use tfplugin::path::Path;
 use tfplugin::schema::Check;
 use tfplugin::value::{Datum, Value};
@@ -15,7 +17,7 @@ pub use self::notation::import_command;
 use self::notation::{format_host, parse_host};
 use super::checks;
 use super::host::{HostModel, target};
-use crate::actions::{Unrecorded, recorded};
+use crate::actions::{Unrecorded, holders, recorded};
 use crate::engine::record::Record;
 use crate::provider::{Client, Unresolved};
 
@@ -166,11 +168,35 @@ impl ImportTarget {
         HostResourceIdentity::at(&name.into(), &self.host)
     }
 
-    /// Connects to the host and reads the record of the resource with this `kind` and `name`.
+    /// Connects to the host and reads the record of the resource with this `kind` and `name`. If that is a short record, returns the
+    /// full one from a host that it names.
     ///
     /// # Errors
     /// Fails if the host is unreachable, if the record is missing or unreadable, or if the resource was never fully created.
     pub async fn record(
+        &self,
+        kind: &str,
+        name: &str,
+        client: &Client,
+    ) -> Result<Record, Diagnostic> {
+        let record = self.stored_record(kind, name, client).await?;
+        let Some(nodes) = holders(&record.applied) else { return Ok(record) };
+        let mut reasons = Vec::new();
+        for (key, node) in nodes {
+            let holder =
+                Self { host: configured(&node["host"]).unwrap_or_default(), ..self.clone() };
+            match holder.stored_record(kind, name, client).await {
+                Ok(it) if it.id == record.id && holders(&it.applied).is_none() => return Ok(it),
+                Ok(_) => reasons
+                    .push(format!("{key}: {}: the host does not have the list.", holder.shown())),
+                Err(error) => reasons
+                    .push(format!("{key}: {}", error.detail().lines().next().unwrap_or_default())),
+            }
+        }
+        Err(no_list_of_nodes(name, &reasons))
+    }
+
+    async fn stored_record(
         &self,
         kind: &str,
         name: &str,
@@ -217,6 +243,16 @@ pub(crate) fn unrecorded(resource: &str, host: &str, err: &Unrecorded) -> Diagno
         ),
     };
     Diagnostic::error(summary, format!("{host}: {}.", crate::engine::chain(err))).hint(hint)
+}
+
+/// Returns the error for a large pool whose list of nodes cannot be read. `reasons` has a line for each host that should store it.
+pub(crate) fn no_list_of_nodes(pool: &str, reasons: &[String]) -> Diagnostic {
+    let detail = format!(
+        "A large pool stores the list of its nodes on a few of its hosts, and none of them has provided it:\n{}",
+        reasons.join("\n")
+    );
+    Diagnostic::error(format!("Cannot read the nodes of the pool {pool:?}"), detail)
+        .hint("Make one of these hosts reachable. If they have left the pool, import from another host, whose record may be newer.")
 }
 
 /// Returns true if `name` is a valid resource name.

@@ -10,9 +10,9 @@ use planner::control_plane::{
 };
 use sha256::Sha256;
 
+use super::HostLayout;
 use super::layout::{Wanted, user};
-use super::restart::put_all;
-use super::{HostLayout, all_ok};
+use crate::actions::batch::{all_ok, put_all};
 
 /// The lowest port for a dry run. The range is below the kernel's default ephemeral ports and above the ports of most services.
 const FIRST_PORT: u16 = 20_000;

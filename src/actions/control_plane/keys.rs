@@ -12,8 +12,8 @@ use sha256::{Sha256, hex};
 
 use super::host_facts::HostReply;
 use super::layout::user;
-use super::restart::put_all;
 use super::{ControlPlane, HostObservation};
+use crate::actions::batch::put_all;
 use crate::actions::identity::random_bytes;
 use crate::engine::most_severe;
 

@@ -243,12 +243,6 @@ impl World for ControlPlane<'_> {
     }
 }
 
-/// Returns the results of concurrent calls to one host, or the first error. Unlike `try_join_all`, `join_all` leaves no change in
-/// progress when one of them fails.
-fn all_ok<T>(results: Vec<Result<T, HostError>>) -> Result<Vec<T>, HostError> {
-    results.into_iter().collect()
-}
-
 /// Observes every host without locking it, for a refresh. Returns the observations, and the error of each host that did not answer.
 pub async fn observe_all(
     fleet: &Fleet,

@@ -15,7 +15,8 @@ use super::health::{Server, hangs};
 use super::host_state::{HostState, Previous, Started};
 use super::layout::{HostLayout, Wanted};
 use super::observation::content;
-use super::{ControlPlane, HostObservation, all_ok};
+use super::{ControlPlane, HostObservation};
+use crate::actions::batch::{all_ok, put_all};
 use crate::engine::most_severe;
 
 /// Extra seconds for systemd, in addition to the time that a service may take to stop.
@@ -372,12 +373,6 @@ fn batches(wanted: &[(Component, Wanted)]) -> [Vec<File>; 2] {
         }
     }
     batches
-}
-
-/// Writes files concurrently. A path that occurs several times is written once.
-pub(super) async fn put_all(host: &Locked, files: Vec<File>) -> Result<(), HostError> {
-    let files: BTreeMap<_, _> = files.into_iter().map(|it| (it.path.clone(), it)).collect();
-    all_ok(join_all(files.into_values().map(|it| host.put(it))).await).map(drop)
 }
 
 /// Enables a unit, and clears its failures if it has any.

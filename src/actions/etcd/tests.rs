@@ -19,7 +19,6 @@ use super::preflight::needs;
 use super::*;
 use crate::actions::OwnedResource;
 use crate::actions::programs::{By, ChecksumFiles, Downloads, Programs};
-use crate::engine::record::Claim;
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 
@@ -51,12 +50,6 @@ pub(super) fn desired() -> Desired {
 }
 
 fn run_config() -> RunConfig {
-    let claim = Claim {
-        kind: KIND.to_owned(),
-        name: "prod".to_owned(),
-        id: Some("1".to_owned()),
-        given: None,
-    };
     let route = Route { proxy: Proxy::Direct, ca_bundle: None };
     RunConfig {
         called: "etcd-prod".parse().unwrap(),
@@ -68,7 +61,7 @@ fn run_config() -> RunConfig {
             ca_validity: time::Duration::days(3650),
             extra_sans: Vec::new(),
         },
-        own: OwnedResource { claim, id: "1".to_owned(), applied: Map::new() },
+        own: OwnedResource::new(KIND, "prod", "1", false, Map::new()),
         known: None,
         previous: None,
         clients_trust_new_ca: false,

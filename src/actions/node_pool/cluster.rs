@@ -1,6 +1,6 @@
 //! Access to a pool's objects in the Kubernetes API: Node objects, and the other objects that nodes need.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::LazyLock;
 
@@ -26,6 +26,7 @@ const MAX_CONFLICTS: usize = 10;
 #[derive(Debug)]
 pub(super) struct ClusterView {
     pub(super) settings: ClusterSettings,
+    /// All Node objects, sorted by name.
     pub(super) nodes: Vec<Node>,
     pub(super) changes: Vec<(Object, Change)>,
 }
@@ -46,16 +47,15 @@ impl ClusterView {
             config.has_dns,
         );
         wanted.extend(addons.into_iter().map(|it| it.formerly_owned(&config.former_names)));
-        Ok(Self {
-            nodes: nodes(session).await?,
-            changes: changes(session, wanted, leaves).await?,
-            settings,
-        })
+        let (mut nodes, changes) =
+            tokio::try_join!(nodes(session), changes(session, wanted, leaves))?;
+        nodes.sort_unstable_by(|a, b| a.name().cmp(b.name()));
+        Ok(Self { settings, nodes, changes })
     }
 
     pub(super) fn node(&self, name: &str) -> &Node {
         static ABSENT: LazyLock<Node> = LazyLock::new(Node::default);
-        self.nodes.iter().find(|it| it.name() == name).unwrap_or(&ABSENT)
+        self.nodes.binary_search_by_key(&name, Node::name).map_or(&ABSENT, |it| &self.nodes[it])
     }
 
     /// Returns the names of the configured nodes whose label has a former name of the pool, whether or not their hosts answer.
@@ -73,13 +73,11 @@ impl ClusterView {
         layouts: &BTreeMap<String, HostSettings>,
         hosts: &BTreeMap<String, HostObservation>,
     ) -> Cluster {
+        let own_hosts = hosts.values().filter(|it| it.facts.owner.is_us());
+        let machines: BTreeSet<_> = own_hosts.map(|it| &it.facts.machine).collect();
         let facts = |node: &Node| {
             // A kubelet recreates a deleted Node object without the pool label, so also recognise nodes by their machine ID.
-            let is_on_own_host = || {
-                hosts.values().any(|it| {
-                    it.facts.owner.is_us() && Some(&it.facts.machine) == node.machine().as_ref()
-                })
-            };
+            let is_on_own_host = || node.machine().is_some_and(|it| machines.contains(&it));
             NodeFacts {
                 is_ours: node.pool() == Some(&config.registration.pool)
                     || has_former_name(node, config)

@@ -244,8 +244,8 @@ fn trouble(reply: &FactsReply, node: &Node, cluster: &ClusterView) -> Option<Str
             cluster.settings.endpoint
         ));
     }
-    let is_early = node.awaits_cloud_controller() || !cluster.nodes.iter().any(Node::is_ready);
-    let awaits_addon = is_early && node.awaits_network();
+    let is_early = || node.awaits_cloud_controller() || !cluster.nodes.iter().any(Node::is_ready);
+    let awaits_addon = node.awaits_network() && is_early();
     if !node.is_ready() && !awaits_addon {
         return Some(format!("its node is not Ready: {}", node.message().trim_end_matches('.')));
     }

@@ -48,9 +48,9 @@ impl Pool<'_> {
             .collect();
         let answers = match (action, &self.cluster) {
             (Action::TakeOwnership | Action::Record, _) => {
-                let record = config.own.record(*action == Action::Record);
                 self.fleet
                     .some(&keys, async |_, host| {
+                        let record = config.own.record_for(host.name(), *action == Action::Record);
                         write_record(&host, &config.own.claim, &record).await?;
                         records::remove_former(&host, &config.own).await
                     })

@@ -52,12 +52,16 @@ fn former<'a>(
     records: &'a [messages::Record],
     own: &'a OwnedResource,
 ) -> impl Iterator<Item = &'a str> {
-    of_pools(records).filter(|(_, it)| it.id == own.id && it.name != own.claim.name).map(|it| it.0)
+    let name = record_name(&own.claim);
+    let others = records.iter().filter(move |it| it.name != name);
+    of_pools(others).filter(|(_, it)| it.id == own.id).map(|it| it.0)
 }
 
-fn of_pools(records: &[messages::Record]) -> impl Iterator<Item = (&str, Record)> {
+fn of_pools<'a>(
+    records: impl IntoIterator<Item = &'a messages::Record>,
+) -> impl Iterator<Item = (&'a str, Record)> {
     let parsed = records
-        .iter()
+        .into_iter()
         .filter_map(|it| Some((it.name.as_str(), Record::parse(it.format, &it.content).ok()?)));
     parsed.filter(|it| it.1.kind == KIND)
 }

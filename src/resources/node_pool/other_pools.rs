@@ -3,7 +3,7 @@
 //! Terraform does not tell a provider that the other pool is destroyed in the same plan. That destroy would drain every node, while this
 //! pool fails on machines that are still taken.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,12 +56,9 @@ async fn owners(
     prior: Option<&NodePoolModel>,
     planned: &NodePoolModel,
 ) -> BTreeMap<String, (Record, Vec<String>)> {
-    let was_ours = |host: &HostModel| {
-        prior
-            .into_iter()
-            .flat_map(nodes)
-            .any(|it| it.1.host.or_default().machine() == host.machine())
-    };
+    let before = prior.into_iter().flat_map(nodes);
+    let before: BTreeSet<_> = before.map(|it| it.1.host.or_default().machine()).collect();
+    let was_ours = |host: &HostModel| before.contains(&host.machine());
     let added = nodes(planned).filter(|it| is_machine_known(&it.1.host)).filter_map(|(key, it)| {
         // An unknown `instance_id` belongs to a machine that does not exist yet, even if another one has its address.
         let host = it.host.known().filter(|it| !it.instance_id.is_unknown() && !was_ours(it))?;

@@ -196,3 +196,18 @@ fn finds_settings_that_need_restart() {
         assert_eq!(model(&edit).restart_settings() != before, restarts, "{edit}");
     }
 }
+
+#[tokio::test]
+async fn says_that_long_plan_is_incomplete() {
+    let node = |it| (format!("w{it}"), json!({ "host": { "address": format!("10.0.1.{it}") } }));
+    for (count, is_complete) in [(10, true), (100, false)] {
+        let nodes: serde_json::Map<_, _> = (1..=count).map(node).collect();
+        let upgraded = json!({ "nodes": nodes, "version": "1.34.5" });
+        let steps = plan(Some(&json!({ "nodes": nodes })), &upgraded).await.1.unwrap().steps;
+        assert_eq!(
+            steps.last().unwrap().ends_with("the remaining nodes"),
+            !is_complete,
+            "{steps:?}"
+        );
+    }
+}

@@ -38,7 +38,7 @@ use crate::shared::explain::explain;
 use crate::shared::fleet::{ResolvedHost, combined_warning, untested_connection_warning};
 use crate::shared::host::{HostModel, target};
 use crate::shared::host_resource::{HostResource, OnHosts};
-use crate::shared::import::{ImportTarget, unrecorded};
+use crate::shared::import::{ImportTarget, no_list_of_nodes, unrecorded};
 use crate::shared::network;
 use crate::shared::unusable_hosts::skipped;
 use crate::tests::fake_engine::Terraform;
@@ -271,6 +271,8 @@ pub(super) fn records() -> Vec<String> {
     ];
     let resource = "the etcd_cluster \"prod\"";
     let mut found: Vec<_> = all.iter().map(|it| unrecorded(resource, "10.0.0.12", it)).collect();
+    found
+        .push(no_list_of_nodes("workers", &[s("w7: 10.0.0.37: the host does not have the list.")]));
     let record = Record {
         kind: s("etcd_cluster"),
         name: s("prod"),

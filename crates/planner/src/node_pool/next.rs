@@ -7,7 +7,7 @@ use super::{
     Sandbox, Step,
 };
 use crate::Next;
-use crate::host::Owner;
+use crate::host::{MachineId, Owner};
 use crate::name::{List, Name};
 
 type PhaseResult = Option<Next<Step, Refusal>>;
@@ -139,6 +139,7 @@ fn refuse(desired: &Desired, observed: &Observed, cluster: &Cluster) -> Option<R
             None => Refusal::Skew(desired.version, cluster.version),
         });
     }
+    let names = names_by_machine(observed, cluster);
     for (name, facts) in observed.seen() {
         let name = name.clone();
         match (&facts.owner, facts.obstacle) {
@@ -163,18 +164,26 @@ fn refuse(desired: &Desired, observed: &Observed, cluster: &Cluster) -> Option<R
         {
             return Some(Refusal::ProviderId(name, id));
         }
-        let nodes = cluster
-            .nodes
-            .iter()
-            .filter(|it| it.1.is_ours)
-            .filter_map(|it| Some((it.0, it.1.machine.as_ref()?)));
-        let mut machines = nodes.chain(observed.seen().map(|it| (it.0, &it.1.machine)));
-        if let Some((other, _)) = machines.find(|it| *it.0 != name && *it.1 == facts.machine) {
-            return Some(Refusal::SameMachine(name, other.clone()));
+        if let Some(other) = names[&facts.machine].iter().find(|it| ***it != name) {
+            return Some(Refusal::SameMachine(name, (*other).clone()));
         }
     }
     let joining = observed.seen().filter(|it| observed.node(it.0).is_none()).count();
     (cluster.free_ranges < joining).then_some(Refusal::NoPodRange(joining, cluster.free_ranges))
+}
+
+/// Returns the names under which each machine appears, as a Node object of the pool or as a host that answered.
+fn names_by_machine<'a>(
+    observed: &'a Observed,
+    cluster: &'a Cluster,
+) -> BTreeMap<&'a MachineId, Vec<&'a Name>> {
+    let nodes = cluster.nodes.iter().filter(|it| it.1.is_ours);
+    let nodes = nodes.filter_map(|it| Some((it.0, it.1.machine.as_ref()?)));
+    let mut names: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (name, machine) in nodes.chain(observed.seen().map(|it| (it.0, &it.1.machine))) {
+        names.entry(machine).or_default().push(name);
+    }
+    names
 }
 
 /// Removes the former nodes that are drained or dead. The kubelet is removed before the Node object, which it would otherwise recreate.

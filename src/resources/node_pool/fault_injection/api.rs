@@ -45,12 +45,14 @@ impl Objects {
             ("GET", "/readyz", _) => (200, Json::Null),
             ("GET", NODES, _) => (200, json!({ "items": self.list(NODES) })),
             ("GET", "/api/v1/pods", _) => {
-                let mut pods = self.list(PODS);
-                if let Some(node) =
-                    query.split(['&', ',']).find_map(|it| it.split_once("spec.nodeName="))
-                {
-                    pods.retain(|it| it["spec"]["nodeName"] == node.1);
-                }
+                // A pod has the name of its node.
+                let node = query.split(['&', ',']).find_map(|it| it.split_once("spec.nodeName="));
+                let pods = match node {
+                    Some((_, node)) => {
+                        Vec::from_iter(self.all.get(&format!("{PODS}/{node}")).cloned())
+                    }
+                    None => self.list(PODS),
+                };
                 (200, json!({ "items": pods }))
             }
             ("GET", _, Some(object)) => (200, object),

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clients::kubernetes::fake::{Received, identity, serve_requests};
 use serde_json::{Value as Json, json};
@@ -28,7 +29,7 @@ pub(super) type Processes = [Option<u32>; 2];
 #[derive(Clone, Default)]
 pub(super) struct Cluster {
     pub(super) objects: Objects,
-    /// True while kubelets and controllers do nothing. The benchmark `growth` sets it, to keep their work out of its figures.
+    /// True while kubelets and controllers do nothing. See [`Cluster::tick`].
     pub(super) is_paused: bool,
     /// The host of each node's pod, and the processes that ran there when the pod started.
     placed: BTreeMap<String, (String, Processes)>,
@@ -48,6 +49,15 @@ fn node_name(host: &FakeHost) -> Option<String> {
 }
 
 impl Cluster {
+    /// Advances the simulation at intervals, and keeps it paused in between. It would otherwise visit every node at each call to a host.
+    pub(super) async fn tick(machines: Arc<Machines<Self>>) {
+        loop {
+            machines.programs().is_paused = false;
+            machines.programs().is_paused = true;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
     /// Returns the names of the cordoned nodes.
     pub(super) fn cordoned(&self) -> Vec<String> {
         let nodes = self.objects.list(NODES);

@@ -3,6 +3,7 @@
 
 mod api;
 mod cluster;
+mod large;
 
 use std::sync::{Arc, LazyLock};
 
@@ -61,7 +62,12 @@ fn new_engine() -> Terraform {
 }
 
 fn new_machines() -> Arc<Machines<Cluster>> {
-    let machines = Machines::<Cluster>::new(&HOSTS);
+    machines_at(&HOSTS)
+}
+
+/// Creates hosts at these addresses, which must include that of the control plane.
+fn machines_at(addresses: &[&str]) -> Arc<Machines<Cluster>> {
+    let machines = Machines::<Cluster>::new(addresses);
     for host in machines.hosts.values() {
         host.set_distribution("debian");
     }
