@@ -103,8 +103,11 @@ impl Change {
             Self::None => Ok(()),
             Self::Remove { unit } => remove_service(host, unit).await,
             Self::Install { unit, file, program, stamp, .. } => {
-                host.install_agent(program).await?;
-                host.make_directory("/etc/systemd/system", 0o755, ("", ""), true).await?;
+                let (agent, units) = tokio::join!(
+                    host.install_agent(program),
+                    host.make_directory("/etc/systemd/system", 0o755, ("", ""), true)
+                );
+                agent.and(units)?;
                 host.put(file.clone()).await?;
                 host.service(Action::ReadUnits, "").await?;
                 host.service(Action::Enable, unit).await?;

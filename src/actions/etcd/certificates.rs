@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::{join_all, try_join_all};
 use host::messages::{FactsRequest, file};
 use host::{File, Host, HostError, Locked};
 use planner::Next;
@@ -17,6 +18,7 @@ use super::observation::now;
 use super::reply::pairs;
 use super::run_config::{PEER, RunConfig, profiles};
 use super::{EtcdCluster, HostObservation, RecordedClients};
+use crate::actions::batch::{all_ok, put_all};
 use crate::actions::ca_rotation::{self, Holders, HostCas, Rotates};
 use crate::actions::etcd_client::SERVER;
 use crate::actions::is_former;
@@ -144,10 +146,11 @@ impl EtcdCluster<'_> {
                     .some(&hosts(leaves), async |key, host| {
                         let layout = &layouts[&key];
                         make_directory_at(&host, layout).await?;
-                        for leaf in leaves.iter().filter(|it| it.host == key) {
-                            host.make_key(&layout.key(&leaf.name), (USER, USER)).await?;
-                        }
-                        Ok(())
+                        let own = leaves.iter().filter(|it| it.host == key);
+                        let paths: Vec<_> = own.map(|it| layout.key(&it.name)).collect();
+                        all_ok(
+                            join_all(paths.iter().map(|it| host.make_key(it, (USER, USER)))).await,
+                        )
                     })
                     .await;
                 most_severe(made).map(drop)
@@ -160,12 +163,9 @@ impl EtcdCluster<'_> {
     async fn copy(&mut self, from: &str, to: &[String], parts: &[&str]) -> Result<(), HostError> {
         let layouts = &self.layouts;
         let read = self.fleet.one(from, async |key, host| {
-            let mut contents = Vec::new();
-            for part in parts {
-                let path = format!("{}/ca.{part}", layouts[&key].ca());
-                contents.push(host.read(&path, 1 << 16).await?.content);
-            }
-            Ok(contents)
+            let paths: Vec<_> =
+                parts.iter().map(|it| format!("{}/ca.{it}", layouts[&key].ca())).collect();
+            try_join_all(paths.iter().map(|it| host.read(it, 1 << 16))).await
         });
         let contents = read.await?.unwrap_or_default();
         let to = to.iter().cloned().collect();
@@ -173,10 +173,10 @@ impl EtcdCluster<'_> {
             let layout = &layouts[&key];
             make_directory_at(&host, layout).await?;
             host.make_directory(&layout.ca(), 0o755, ("", ""), false).await?;
-            for (part, content) in parts.iter().zip(&contents) {
+            for (part, read) in parts.iter().zip(&contents) {
                 let path = format!("{}/ca.{part}", layout.ca());
                 let mode = if *part == "key" { 0o600 } else { 0o644 };
-                let content = content.to_vec();
+                let content = read.content.to_vec();
                 host.put(File { path, content, mode, ..File::default() }).await?;
             }
             Ok(())
@@ -200,31 +200,32 @@ impl EtcdCluster<'_> {
                 let mut requests = Vec::new();
                 for leaf in leaves.iter().filter(|it| it.host == key) {
                     let Some(profile) = profile(leaf) else { continue };
-                    let csr =
-                        host.make_csr(&layouts[&key].key(&leaf.name), subject(profile)).await?;
-                    requests.push((leaf.clone(), request(profile, layouts[by].ca(), csr)));
+                    let (host, path) = (&host, layouts[&key].key(&leaf.name));
+                    requests.push(async move {
+                        let csr = host.make_csr(&path, subject(profile)).await?;
+                        Ok((leaf.clone(), request(profile, layouts[by].ca(), csr)))
+                    });
                 }
-                Ok(requests)
+                all_ok(join_all(requests).await)
             })
             .await;
         let requests: Vec<_> = most_severe(asked)?.into_values().flatten().collect();
         let signed = self.fleet.one(by, async |_, host| {
-            let mut made = Vec::new();
-            for (leaf, request) in &requests {
-                made.push((leaf.clone(), host.sign(request.clone()).await?));
-            }
-            Ok(made)
+            all_ok(join_all(requests.iter().map(|it| host.sign(it.1.clone()))).await)
         });
         let signed = signed.await?.unwrap_or_default();
         let put = self
             .fleet
             .some(&hosts(leaves), async |key, host| {
-                for (leaf, pem) in signed.iter().filter(|(leaf, _)| leaf.host == key) {
-                    let path = layouts[&key].certificate(&leaf.name);
-                    let content = pem.clone().into_bytes();
-                    host.put(File { path, content, mode: 0o644, ..File::default() }).await?;
+                let mut files = Vec::new();
+                for ((leaf, _), pem) in requests.iter().zip(&signed) {
+                    if leaf.host == key {
+                        let (path, content) =
+                            (layouts[&key].certificate(&leaf.name), pem.clone().into());
+                        files.push(File { path, content, mode: 0o644, ..File::default() });
+                    }
                 }
-                Ok(())
+                put_all(&host, files).await
             })
             .await;
         most_severe(put).map(drop)
@@ -278,8 +279,12 @@ async fn read_pki(host: &Host, layout: &HostLayout) -> Result<Seen, HostError> {
 }
 
 async fn make_directory_at(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
-    host.ensure_user(USER, USER, layout.data_dir()).await?;
-    host.make_directory(&layout.certificates(), 0o755, ("", ""), true).await.map(drop)
+    let directory = layout.certificates();
+    let (user, directory) = tokio::join!(
+        host.ensure_user(USER, USER, layout.data_dir()),
+        host.make_directory(&directory, 0o755, ("", ""), true)
+    );
+    user.and(directory).map(drop)
 }
 
 fn hosts(leaves: &[Leaf]) -> BTreeSet<String> {

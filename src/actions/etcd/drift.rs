@@ -39,7 +39,7 @@ fn of_host(layout: &HostLayout, seen: &HostObservation, wanted: Version) -> Vec<
     let mut found = Vec::new();
     if let Some((runs, called)) = seen.mislabeled {
         found.push(Finding::on(name, format!("{unit} runs etcd {runs} instead of {called}")));
-    } else if let Some(newer) = seen.newer {
+    } else if let Some(newer) = seen.facts.on_disk.map(|it| it.version).filter(|it| wanted < *it) {
         // The refresh warns of a version from which no apply leads back.
         if newer.check_change(wanted).is_ok() {
             found.push(Finding::on(name, format!("{unit} has etcd {newer} instead of {wanted}")));

@@ -65,8 +65,6 @@ pub struct HostObservation {
     pub(super) is_unit_legacy: bool,
     /// The host has data whose IDs are not in its journal yet.
     pub(super) is_data_unrecorded: bool,
-    /// The version in the unit, if it is newer than the configured one.
-    pub(super) newer: Option<Version>,
     /// The version that is running and the version that it was started as, if they differ.
     pub(super) mislabeled: Option<(Version, Version)>,
     /// The installed binaries that contradict a pinned checksum.
@@ -304,7 +302,6 @@ pub(super) async fn observe(
         is_unit_edited: unit_settings.is_none_or(|it| !it.is_spec(run_config.desired.version)),
         is_unit_legacy,
         is_data_unrecorded,
-        newer: on_disk.map(|it| it.version).filter(|it| run_config.desired.version < *it),
         mislabeled: mislabeled(&host_state, runs_version),
         pin_drift,
         marker: Marker::of(&records, &run_config.own.claim),

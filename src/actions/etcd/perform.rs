@@ -261,7 +261,6 @@ impl EtcdCluster<'_> {
                 call: format!("write {}", layout.unit()),
                 reason: err.to_string(),
             })?;
-            host.make_directory("/etc/systemd/system", 0o755, ("", ""), true).await?;
             for file in files {
                 host.put(file).await?;
             }
@@ -383,7 +382,11 @@ impl EtcdCluster<'_> {
 }
 
 async fn make_directories(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
-    host.ensure_user(USER, USER, layout.data_dir()).await?;
+    let (user, units) = tokio::join!(
+        host.ensure_user(USER, USER, layout.data_dir()),
+        host.make_directory("/etc/systemd/system", 0o755, ("", ""), true)
+    );
+    user.and(units)?;
     for path in layout.data_dirs() {
         host.make_directory(path, 0o700, (USER, USER), true).await?;
     }
