@@ -46,6 +46,12 @@ fn restores_from_store(on: &Local) {
     spec(&backed, "", 0);
     backed.apply();
     on.etcdctl("a", &["put", "fruit", "apple"]);
+    // Only a snapshot of more than 8 MiB is downloaded by each host.
+    fs::write(on.path("ballast"), vec![b'x'; 1 << 20]).unwrap();
+    for number in 0..9 {
+        let mut put = on.command_of("a", &["put", &format!("ballast/{number}")]);
+        assert!(put.stdin(fs::File::open(on.path("ballast")).unwrap()).status().unwrap().success());
+    }
     spec(&backed, "", 1);
     backed.apply();
     on.etcdctl("a", &["put", "later", "pear"]);
@@ -62,6 +68,12 @@ fn restores_from_store(on: &Local) {
         assert_eq!(get(on, node, "fruit"), "apple", "{node}");
         assert_eq!(get(on, node, "later"), "", "{node}");
         assert!(!on.root(node).join(UNPROVEN).exists(), "{node}");
+        let journal =
+            fs::read_to_string(on.root(node).join("var/lib/ha-agent/journal/entries")).unwrap();
+        assert!(
+            journal.contains("unpack it as") && !journal.contains("take /"),
+            "{node}: {journal}"
+        );
     }
     backed.keeps_its_secrets();
     a_lost_state_repeats_nothing(&backed, on);

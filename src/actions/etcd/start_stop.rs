@@ -9,8 +9,8 @@ use host::{Host, HostError};
 use planner::etcd::{Name, Version};
 use tokio::time::timeout;
 
-use super::EtcdCluster;
 use super::layout::USER;
+use super::{EtcdCluster, HostObservation};
 use crate::engine::most_severe;
 use crate::engine::poll_until;
 
@@ -97,13 +97,20 @@ impl EtcdCluster<'_> {
         keys: &BTreeSet<String>,
         action: Action,
     ) -> Result<(), HostError> {
-        for batch in self.leader_last(keys) {
-            let layouts = &self.layouts;
-            let stopped = self.fleet.some(&batch, async |key, host| {
-                let unit = layouts[&key].unit();
-                host.service(Action::Disable, &unit).await?;
-                host.service(action, &unit).await
-            });
+        let layouts = &self.layouts;
+        let disabled = self.fleet.some(keys, async |key, host| {
+            host.service(Action::Disable, &layouts[&key].unit()).await
+        });
+        most_severe(disabled.await)?;
+        // The etcd proxies keep their connections open, so each batch would wait until its members are killed.
+        let is_killed =
+            action == Action::End && self.observations.values().any(HostObservation::has_consumers);
+        let batches =
+            if is_killed { [keys.clone(), BTreeSet::new()] } else { self.leader_last(keys) };
+        for batch in batches {
+            let stopped = self
+                .fleet
+                .some(&batch, async |key, host| host.service(action, &layouts[&key].unit()).await);
             most_severe(stopped.await)?;
         }
         Ok(())

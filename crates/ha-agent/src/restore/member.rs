@@ -45,7 +45,11 @@ pub(crate) async fn prepare(
             return Ok(false);
         }
         let ended = run::run(&here.root, command(&here.root, &request)?, here.life.ending());
-        let ended = ended.await?;
+        let asked = Arc::clone(&request);
+        // The directory counts as prepared only after both have succeeded.
+        let (ended, checked) =
+            tokio::join!(ended, here.blocking(move |it| check_digest(&it.root, &asked)));
+        let ended = checked.and(ended)?;
         if ended.end != Some(End::Status(0)) {
             let printed = String::from_utf8_lossy(&ended.stderr);
             let last = printed.lines().last().unwrap_or("it printed no error message").to_owned();
@@ -82,8 +86,7 @@ pub(super) fn has_mark(root: &Root, directory: &HostPath, mark: &str) -> Result<
     Ok(observe::read(&handle, MAX_MARK)?.1 == mark.as_bytes())
 }
 
-/// Removes the leftovers of an earlier attempt, and verifies the snapshot's digest and the free space. Returns false if the directory is
-/// already prepared.
+/// Removes the leftovers of an earlier attempt, and checks the free space. Returns false if the directory is already prepared.
 fn begin(root: &Root, request: &PrepareMemberRequest) -> Result<bool, AgentError> {
     let data = sibling(root, &HostPath::parse(&request.data_dir)?, PREPARED)?;
     if has_mark(root, &data, &request.mark)? {
@@ -95,13 +98,8 @@ fn begin(root: &Root, request: &PrepareMemberRequest) -> Result<bool, AgentError
         remove::remove(&root.handle(&prepared)?, true)?;
     }
     let snapshot = HostPath::parse(&request.snapshot)?;
-    if !has_digest(root, &snapshot, &request.digest)? {
-        return Err(AgentError::Refused(format!(
-            "{snapshot} is missing or does not have the expected digest"
-        )));
-    }
-    let size = observe::open(&root.handle(&snapshot)?)?.map_or(0, |it| it.1.st_size);
-    let size = u64::try_from(size).unwrap_or_default();
+    let opened = root.find(&snapshot)?.map(|it| observe::open(&it)).transpose()?.flatten();
+    let size = opened.and_then(|it| u64::try_from(it.1.st_size).ok()).unwrap_or_default();
     for path in directories(&request.data_dir, &request.wal_dir)? {
         let prepared = sibling(root, &path, PREPARED)?;
         let needed = if prepared == data { size.saturating_add(SPARE) } else { SPARE };
@@ -113,6 +111,14 @@ fn begin(root: &Root, request: &PrepareMemberRequest) -> Result<bool, AgentError
         }
     }
     Ok(true)
+}
+
+fn check_digest(root: &Root, request: &PrepareMemberRequest) -> Result<(), AgentError> {
+    let snapshot = HostPath::parse(&request.snapshot)?;
+    if has_digest(root, &snapshot, &request.digest)? {
+        return Ok(());
+    }
+    Err(AgentError::Refused(format!("{snapshot} is missing or does not have the expected digest")))
 }
 
 fn command(root: &Root, request: &PrepareMemberRequest) -> Result<RunRequest, AgentError> {

@@ -88,7 +88,9 @@ impl Restore<'_, '_> {
             host.fetch_backup(message(store), &manifest.name, &dir).await
         });
         let brought = brought.await.map(|_| format!("{dir}/{}", manifest.file()));
-        self.verify_staged(key, brought, Some(manifest)).await
+        let verified = self.verify_staged(key, brought, Some(manifest)).await?;
+        self.downloaded = Some(manifest.clone());
+        Ok(verified)
     }
 
     /// Verifies a file that has no manifest. `through` is the host that can read the store, if the location is one.

@@ -3,11 +3,12 @@
 //! A run converges [`Restore`] before it converges the cluster itself. `source` finds the snapshot: `local_file` uploads it, or
 //! `backup_snapshot` fetches the one that `selection` chooses, or `survivor` takes it from a member. `verification` has a host decrypt and
 //! verify it, and `secrets` checks which keys it needs. `notices` has the warnings of the plan and the apply.
-//! `confirmation` checks the snapshot for a plan that destroys the current data.
+//! `confirmation` checks the snapshot for a plan that destroys the current data. `distribution` brings it to the other hosts.
 
 mod backup_snapshot;
 mod clients;
 mod confirmation;
+mod distribution;
 mod local_file;
 mod notices;
 mod perform;
@@ -21,7 +22,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use formats::backup::{ObjectStore, Upgrade};
+use formats::backup::{Manifest, ObjectStore, Upgrade};
 use host::HostError;
 use host::Target;
 use planner::etcd::restore::{Found, Observed, Refusal, Step, Wanted, next};
@@ -80,6 +81,8 @@ pub struct Restore<'a, 'b> {
     requested: RestoreRequest,
     /// The snapshot once it is verified, and the fleet key of the host that has it.
     found: Option<(Found, String)>,
+    /// The manifest of that snapshot, if it is from an object store.
+    downloaded: Option<Manifest>,
     reach: ConnectFn<'a>,
     /// The control planes that use the cluster, by resource ID.
     clients: BTreeMap<String, Client>,
@@ -106,6 +109,7 @@ impl<'a, 'b> Restore<'a, 'b> {
             cluster,
             requested,
             found,
+            downloaded: None,
             reach,
             clients,
             are_started,

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use formats::backup::Upgrade;
+use host::HostError;
 use host::messages::service_request::Action;
 use host::messages::{PrepareMemberRequest, SwitchMemberRequest};
-use host::{Feed, HostError};
 use planner::artifacts::Digest;
 use planner::etcd::restore::{Begun, Step, bump, mark, verified_snapshot_path};
 use planner::etcd::{ClusterId, MemberId, Name, PeerUrl, Token};
@@ -62,11 +62,18 @@ impl Restore<'_, '_> {
     }
 
     /// Returns the restore in progress, from the journal of any configured host.
-    fn begun(&self) -> Result<Begun, HostError> {
+    pub(super) fn begun(&self) -> Result<Begun, HostError> {
         let noted = |it: &HostObservation| it.host_state.restoring.as_ref().map(Restoring::begun);
         let wanted = self.cluster.observations.iter().filter(|(key, _)| !is_former(key));
         let begun = wanted.map(|it| it.1).find_map(noted);
         begun.ok_or_else(|| self.restore_error("no host has a record of a restore in progress"))
+    }
+
+    pub(super) fn digest(&self, begun: &Begun) -> Result<Digest, HostError> {
+        begun
+            .digest
+            .parse()
+            .map_err(|_| self.restore_error("the recorded snapshot digest is invalid"))
     }
 
     /// Returns the upgrade of Kubernetes that this restore undoes, from the journal of a host on which it has begun.
@@ -83,7 +90,7 @@ impl Restore<'_, '_> {
         own.next()?.undone_upgrade.clone()
     }
 
-    fn restore_error(&self, reason: &str) -> HostError {
+    pub(super) fn restore_error(&self, reason: &str) -> HostError {
         HostError::Failed {
             host: self.cluster.run_config.called.clone(),
             call: "restore the cluster".to_owned(),
@@ -142,32 +149,6 @@ impl Restore<'_, '_> {
             .await
     }
 
-    async fn copy_snapshot(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
-        let begun = self.begun()?;
-        let path = verified_snapshot_path(&self.cluster.run_config.desired.name);
-        let digest: Digest = begun
-            .digest
-            .parse()
-            .map_err(|_| self.restore_error("the recorded snapshot digest is invalid"))?;
-        let has_file = |host: &HostObservation| {
-            host.host_state.restoring.as_ref().is_some_and(|it| it.has_file && it.begun() == begun)
-        };
-        let holder = self.cluster.observations.iter().find(|(_, it)| has_file(it));
-        let holder = holder.map(|it| it.0.clone());
-        let holder = holder.ok_or_else(|| self.restore_error("no host has the snapshot"))?;
-        let from = self.host(&holder).await?;
-        let brought = self.cluster.fleet.some(keys, async |_, host| {
-            let feed = Feed::There(from.clone(), path.clone());
-            host.put_snapshot(&path, (digest.bytes(), begun.size), feed).await
-        });
-        most_severe(brought.await)?;
-        self.cluster
-            .edit_journals(keys, |_, host_state| {
-                host_state.restoring = Some(Restoring::new(&begun, true));
-            })
-            .await
-    }
-
     async fn prepare(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
         let (begun, seeds) = (self.begun()?, self.seeds());
         let desired = self.cluster.run_config.desired.clone();
@@ -176,10 +157,7 @@ impl Restore<'_, '_> {
         self.cluster.write_units(keys, desired.version, Some(initial)).await?;
         let members: Vec<_> = seeds.iter().map(|(name, url)| format!("{name}={url}")).collect();
         let (members, token) = (members.join(","), self.token_of(&begun.token));
-        let digest: Digest = begun
-            .digest
-            .parse()
-            .map_err(|_| self.restore_error("the recorded snapshot digest is invalid"))?;
+        let digest = self.digest(&begun)?;
         let layouts = &self.cluster.layouts;
         let prepared = self.cluster.fleet.some(keys, async |key, host| {
             let layout = &layouts[&key];

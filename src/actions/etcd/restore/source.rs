@@ -1,8 +1,8 @@
-//! Retrieval of the snapshot to restore. It is verified on one host, from which the other hosts later copy it.
+//! Retrieval of the snapshot to restore. It is verified on one host before any other gets it.
 
 use formats::backup::Manifest;
 use host::messages::UnpackSnapshotReply;
-use host::{Feed, Host, HostError};
+use host::{Feed, Host, HostError, HostName};
 use planner::artifacts::Digest;
 use planner::etcd::restore::{Foreign, Found, Origin, descendant_id, verified_snapshot_path};
 use planner::etcd::state_directory;
@@ -19,7 +19,7 @@ impl Restore<'_, '_> {
     pub(super) async fn find(&mut self) -> Result<(), HostError> {
         // The step is repeated after a lost connection.
         self.notices.clear();
-        self.upgrade = None;
+        (self.upgrade, self.downloaded) = (None, None);
         let Verified { key, reply } = match self.requested.source.clone() {
             Source::Directory { path, snapshot } => {
                 self.in_location(Location::Directory(&path), snapshot.as_deref()).await?
@@ -136,11 +136,16 @@ impl Restore<'_, '_> {
     }
 
     pub(super) fn failed(&self, reason: &str) -> HostError {
-        HostError::Failed {
-            host: self.cluster.run_config.called.clone(),
-            call: format!("restore {}", self.requested.wanted.source),
-            reason: reason.to_owned(),
-        }
+        let (host, call) = self.called();
+        HostError::Failed { host, call, reason: reason.to_owned() }
+    }
+
+    /// Returns the name of the cluster and of the operation in errors.
+    pub(super) fn called(&self) -> (HostName, String) {
+        (
+            self.cluster.run_config.called.clone(),
+            format!("restore {}", self.requested.wanted.source),
+        )
     }
 
     /// Returns the staging directory for snapshots that are not verified yet.

@@ -3,9 +3,10 @@
 
 use formats::backup::Manifest;
 use formats::recovery::{FileKeyError, file_key};
-use host::HostError;
 use host::messages::{UnpackSnapshotReply, UnpackSnapshotRequest};
+use host::{HostError, HostName, Locked};
 use planner::etcd::restore::verified_snapshot_path;
+use tfplugin::value::Secret;
 
 use super::Restore;
 
@@ -16,48 +17,72 @@ pub(super) struct Verified {
     pub(super) reply: UnpackSnapshotReply,
 }
 
-impl Restore<'_, '_> {
+/// The settings with which any host verifies a snapshot.
+pub(super) struct Verifier {
+    /// The request, without the values that depend on the file.
+    request: UnpackSnapshotRequest,
+    identity: Option<Secret<String>>,
+    /// The name of the cluster and of the operation in errors.
+    called: (HostName, String),
+}
+
+impl Verifier {
     /// Verifies the file at `path`. If it has a manifest, that must be in the same directory.
     pub(super) async fn verify(
-        &mut self,
-        key: String,
+        &self,
+        host: &Locked,
         path: &str,
         manifest: Option<&Manifest>,
-    ) -> Result<Verified, HostError> {
+    ) -> Result<UnpackSnapshotReply, HostError> {
         let directory = path.rsplit_once('/').map_or("", |it| it.0);
         let manifest_file =
             manifest.map(|it| format!("{directory}/{}", Manifest::file_name_of(&it.name)));
         let request = UnpackSnapshotRequest {
             path: path.to_owned().into(),
             manifest: manifest_file.unwrap_or_default().into(),
+            allow_missing_checksum: manifest.is_none() && self.request.allow_missing_checksum,
+            ..self.request.clone()
+        };
+        let reply = host.unpack_snapshot(request.clone()).await?;
+        if reply.age_header.is_empty() {
+            return Ok(reply);
+        }
+        let identity = self.identity.as_ref().map(|it| it.expose().as_str());
+        let file_key = unlock(&reply.age_header, identity, manifest).map_err(|reason| {
+            let (host, call) = self.called.clone();
+            HostError::Failed { host, call, reason }
+        })?;
+        host.unpack_snapshot(UnpackSnapshotRequest { file_key: file_key.into(), ..request }).await
+    }
+}
+
+impl Restore<'_, '_> {
+    pub(super) fn verifier(&self) -> Verifier {
+        let request = UnpackSnapshotRequest {
             into: verified_snapshot_path(&self.cluster.run_config.desired.name).into(),
-            allow_missing_checksum: manifest.is_none() && self.requested.allows_missing_checksum,
+            allow_missing_checksum: self.requested.allows_missing_checksum,
             from_member: self.requested.wanted.is_from_survivor,
             ..UnpackSnapshotRequest::default()
         };
-        let mut reply = self.unpack(&key, &request).await?;
-        if !reply.age_header.is_empty() {
-            let identity = self.requested.identity.as_ref().map(|it| it.expose().as_str());
-            let file_key =
-                unlock(&reply.age_header, identity, manifest).map_err(|it| self.failed(&it))?;
-            let request = UnpackSnapshotRequest { file_key: file_key.into(), ..request };
-            reply = self.unpack(&key, &request).await?;
-        }
-        Ok(Verified { key, reply })
+        Verifier { request, identity: self.requested.identity.clone(), called: self.called() }
     }
 
-    async fn unpack(
+    /// Verifies a file on the host `key`, like [`Verifier::verify`].
+    pub(super) async fn verify(
         &mut self,
-        key: &str,
-        request: &UnpackSnapshotRequest,
-    ) -> Result<UnpackSnapshotReply, HostError> {
+        key: String,
+        path: &str,
+        manifest: Option<&Manifest>,
+    ) -> Result<Verified, HostError> {
+        let verifier = self.verifier();
         let reply = self
             .cluster
             .fleet
-            .one(key, async |_, host| host.unpack_snapshot(request.clone()).await);
-        reply
+            .one(&key, async |_, host| verifier.verify(&host, path, manifest).await);
+        let reply = reply
             .await?
-            .ok_or_else(|| self.failed("the host that has the snapshot is no longer available"))
+            .ok_or_else(|| self.failed("the host that has the snapshot is no longer available"))?;
+        Ok(Verified { key, reply })
     }
 
     /// Verifies a snapshot in the staging directory. `brought` is its path, or the reason why it could not be fetched. Removes the
