@@ -16,6 +16,7 @@ mod comparison;
 mod floor;
 mod report;
 
+use std::net::{SocketAddr, TcpStream};
 use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -40,6 +41,9 @@ const THREE: [usize; 3] = [0, 1, 2];
 const DEAD: usize = 2;
 /// The hosts after its replacement.
 const REPAIRED: [usize; 3] = [0, 1, 3];
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time after which the benchmark stops waiting for the virtual IP.
+const CUTOVER_LIMIT: Duration = Duration::from_mins(10);
 
 fn main() -> ExitCode {
     outcome(compare())
@@ -51,6 +55,7 @@ fn compare() -> Result<()> {
     let [create, replace] = by_provider(&Stacked::on(lab(4)?, Engine::Terraform));
     let on = EndpointEnv::on(lab(7)?, Engine::Terraform);
     let [install, init, install_one, join] = by_kubeadm(on.lab());
+    let [outage, whole] = cutover(&on);
     let row = |what, ours: &[f64], peer: &[f64]| Row {
         what,
         unit: "s",
@@ -62,7 +67,8 @@ fn compare() -> Result<()> {
         row("the same, if kubeadm's hosts already have their software", &[create], &[init]),
         row("replace a dead node by a bare host", &[replace], &[install_one + join]),
         row("the same, if kubeadm's host already has its software", &[replace], &[join]),
-        row("cutover from kubeadm: the API is unavailable", &[cutover(&on)], &[]),
+        row("cutover from kubeadm: the API is unavailable", &[outage], &[]),
+        row("the same, to the end of the apply", &[whole], &[]),
     ];
     let text = format!(
         "{}, etcd {ETCD}, Kubernetes {VERSION}, load average {load} before it began; one run of each.\n\n{}",
@@ -125,23 +131,37 @@ fn by_kubeadm(lab: &Lab) -> [f64; 4] {
     [install, init, install_one, join]
 }
 
-/// Returns the time from the command that stops the old API servers until a new one is ready behind the endpoint.
-fn cutover(on: &EndpointEnv) -> f64 {
+/// Returns the time from the command that stops the old API servers until a new one is ready behind the endpoint, and until the apply has
+/// ended.
+fn cutover(on: &EndpointEnv) -> [f64; 2] {
     let (cluster, operator) =
         (Kubeadm::new(on.lab()), Operator::new(&on.control_plane.on, &REPAIRED, &[4, 5, 6]));
     operator.follow("Read the cluster", 0);
     operator.follow("Prepare the new hosts", 0);
-    seconds(|| {
-        operator.follow("Cut over", 1);
-        cluster.endpoint("delete");
+    let began = Instant::now();
+    operator.follow("Cut over", 1);
+    cluster.endpoint("delete");
+    thread::scope(|scope| {
+        let back = scope.spawn(|| {
+            // Starting kubectl again and again would slow the apply down.
+            let endpoint = SocketAddr::new(on.lab().virtual_ip().parse().unwrap(), 6443);
+            while TcpStream::connect_timeout(&endpoint, POLL_INTERVAL).is_err()
+                && began.elapsed() < CUTOVER_LIMIT
+            {
+                thread::sleep(POLL_INTERVAL);
+            }
+            until_ready(&cluster, &on.lab().virtual_ip());
+            began.elapsed()
+        });
         operator.follow("Cut over", 2);
-        until_ready(&cluster, &on.lab().virtual_ip());
+        let ended = began.elapsed();
+        [back.join().unwrap(), ended].map(|it| it.as_secs_f64())
     })
 }
 
 fn until_ready(cluster: &Kubeadm<'_>, address: &str) {
     let line = format!("get --raw /readyz --request-timeout=2s --server=https://{address}:6443");
     until("a ready API server", || {
-        cluster.try_kubectl(&line).inspect_err(|_| thread::sleep(Duration::from_millis(250))).ok()
+        cluster.try_kubectl(&line).inspect_err(|_| thread::sleep(POLL_INTERVAL)).ok()
     });
 }

@@ -14,6 +14,7 @@ use planner::control_plane::Component;
 use planner::name::ClusterName;
 use tokio::time::timeout;
 
+use super::ControlPlane;
 use super::api_server::{credentials, is_at_rest};
 use super::health::{Server, holder_host};
 use super::layout::controller_port;
@@ -65,6 +66,41 @@ pub(super) async fn move_leaders(host: &Locked, name: &ClusterName) -> Result<()
         host.service(Action::Start, unit).await?;
     }
     Ok(())
+}
+
+impl ControlPlane<'_> {
+    /// Frees the expired leases of those `components` that run on no node, such as the leases in the snapshot of a migration.
+    pub(super) async fn free_abandoned_leases(&self, components: &[Component]) {
+        let is_down = |key: &String, it: Component| {
+            self.observations.get(key).is_some_and(|seen| seen.facts.part(it).unit.is_down())
+        };
+        let mut abandoned = CONTROLLERS.to_vec();
+        abandoned.retain(|it| {
+            components.contains(it) && self.layouts.keys().all(|key| is_down(key, *it))
+        });
+        let Some(credentials) = self.credentials.as_ref().filter(|_| !abandoned.is_empty()) else {
+            return;
+        };
+        let desired = &self.run_config.desired;
+        let opened = self.fleet.first(async |key, host| {
+            let at =
+                self.observations[&key].socket(&self.layouts[&key], desired, Component::ApiServer);
+            let api = Server::new(desired, at).open(&host, credentials).await.and_then(Result::ok);
+            api.ok_or_else(|| HostError::Unreachable {
+                host: host.name().clone(),
+                source: "its API server does not answer".into(),
+            })
+        });
+        let free = async {
+            let Ok(api) = opened.await else { return };
+            for component in abandoned {
+                if let Err(error) = api.release_expired_lease(component.program()).await {
+                    tracing::warn!(%component, %error, "cannot free the leader lease; waiting for it to expire");
+                }
+            }
+        };
+        let _ = timeout(LOOKUP_LIMIT, Box::pin(free)).await;
+    }
 }
 
 impl Leaders {

@@ -48,6 +48,7 @@ impl ControlPlane<'_> {
             Step::Begin { hosts } | Step::Join { hosts } => self.begin(&Self::keys(hosts)).await,
             Step::BindAdmins { on } => self.bind_administrators(on).await,
             Step::Start { hosts, components } => {
+                self.free_abandoned_leases(components).await;
                 self.run(&Self::keys(hosts), components, Action::Start).await
             }
             Step::Restart { host, component } => {

@@ -64,11 +64,30 @@ impl Api {
     /// # Errors
     /// A request fails, or the Lease changed after it was read.
     pub async fn release_lease(&self, component: &str, holder: &str) -> Result<(), CallError> {
+        let found = self.get::<Object>(&format!("{LEASES}{component}")).await?;
+        match found.filter(|it| it.spec.holder_identity == holder) {
+            Some(found) => self.clear(component, &found).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Clears the component's Lease if it has expired. A candidate that has just started ignores the time in a Lease, and would wait for
+    /// its whole duration.
+    ///
+    /// # Errors
+    /// A request fails, or the Lease changed after it was read.
+    pub async fn release_expired_lease(&self, component: &str) -> Result<(), CallError> {
+        let found = self.get::<Object>(&format!("{LEASES}{component}")).await?;
+        match found.filter(|it| !it.spec.holder_identity.is_empty()) {
+            Some(found) if self.lease(component).await?.is_none() => {
+                self.clear(component, &found).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn clear(&self, component: &str, found: &Object) -> Result<(), CallError> {
         let path = format!("{LEASES}{component}");
-        let found = self.get::<Object>(&path).await?;
-        let Some(found) = found.filter(|it| it.spec.holder_identity == holder) else {
-            return Ok(());
-        };
         // With the resource version, the patch is a compare-and-swap. The other values are those that client-go writes for a release.
         let release = json!({
             "metadata": { "resourceVersion": found.metadata.resource_version },

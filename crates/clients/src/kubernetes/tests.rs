@@ -132,6 +132,22 @@ async fn reads_leader_lease() {
 }
 
 #[tokio::test]
+async fn releases_only_expired_lease() {
+    for (holder, renewed, is_released) in
+        [("a_1", "14:57:00", true), ("a_1", "14:58:00", false), ("", "14:57:00", false)]
+    {
+        let lease = format!(
+            r#"{{"metadata":{{"resourceVersion":"7"}},"spec":{{"holderIdentity":"{holder}","leaseDurationSeconds":15,"renewTime":"2026-11-29T{renewed}Z"}}}}"#
+        );
+        let (api, asked) = api_that(move |_| (200, lease.clone())).await;
+        api.release_expired_lease("kube-scheduler").await.unwrap();
+        let is_release =
+            |it: &String| it.starts_with("PATCH") && it.contains(r#""resourceVersion":"7""#);
+        assert_eq!(asked.lock().unwrap().iter().any(is_release), is_released, "{holder} {renewed}");
+    }
+}
+
+#[tokio::test]
 async fn lists_every_page() {
     let pages = Mutex::new(vec![
         r#"{"metadata":{},"items":null}"#,

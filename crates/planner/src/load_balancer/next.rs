@@ -29,6 +29,7 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     refuse(observed)
         .or_else(|| failed(observed))
         .or_else(|| prepare(desired, observed))
+        .or_else(|| first_holder(desired, observed))
         .or_else(|| proxies(desired, observed))
         .or_else(|| former(desired, observed))
         .or_else(|| virtual_ip(desired, observed))
@@ -143,14 +144,27 @@ fn conflicts(desired: &Desired, observed: &Observed) -> PhaseResult {
     }
 }
 
+/// Gives the virtual IP of a new load balancer to the first node that serves. In a migration or a recovery, clients are waiting for it.
+fn first_holder(desired: &Desired, observed: &Observed) -> PhaseResult {
+    let mut all = observed.nodes.values().chain(observed.former.values()).filter_map(Node::seen);
+    if observed.is_known || desired.virtual_ip.is_none() || all.any(Facts::runs_keepalived) {
+        return None;
+    }
+    let (key, _) =
+        observed.seen().find(|(_, it)| it.on_disk == FileState::Desired && is_proven(it))?;
+    Some(Next::Act(Step::StartKeepalived { host: key.clone() }))
+}
+
+/// Returns true if the proxy runs with the spec and needs no restart.
+fn is_proven(facts: &Facts) -> bool {
+    matches!(&facts.proxy, Process::Running(it) if it.matches_spec && it.restart_reason.is_none())
+}
+
 /// Updates the proxies one at a time. A partly updated node comes first and the holder of the virtual IP last. Otherwise, nodes that do
 /// not serve come first, since they have no clients to lose.
 fn proxies(desired: &Desired, observed: &Observed) -> PhaseResult {
     let mut nodes: Vec<_> = observed.seen().collect();
-    let is_partly_updated = |it: &Facts| {
-        let is_proven = matches!(&it.proxy, Process::Running(it) if it.matches_spec && it.restart_reason.is_none());
-        it.on_disk == FileState::Desired && !is_proven
-    };
+    let is_partly_updated = |it: &Facts| it.on_disk == FileState::Desired && !is_proven(it);
     nodes.sort_by_key(|(_, it)| (!is_partly_updated(it), it.holds, it.serves()));
     nodes.into_iter().find_map(|(key, facts)| proxy(desired, observed, key, facts))
 }

@@ -3,9 +3,12 @@
 use super::*;
 
 #[test]
-fn starts_keepalived_last() {
+fn starts_keepalived_after_proxy() {
     let it = moving();
-    check(&it, "lb1:uk lb2:uDaGK", "validate and write the configuration on lb2");
+    // A new load balancer serves as soon as one node can.
+    check(&it, "lb1:uk lb2:uDaGK", "start keepalived on lb1");
+    check(&it, "lb1:u^ lb2:uDaGK", "validate and write the configuration on lb2");
+    check(&it, "lb1:k lb2:DaGK", "validate and write the configuration on lb2");
     check(&it, "lb1:uk lb2:uk", "start keepalived on lb1");
     check(&it, "lb1:u^ lb2:uk", "start keepalived on lb2");
     check(&it, "lb1:u lb2:u", "wait for a node to hold the virtual IP");
