@@ -77,6 +77,12 @@ fn measure() -> Result<()> {
 fn with_objects(mib: u32) -> Result<String> {
     let mut it = LargeCluster::new(&["a", "b", "c"], Some(1), mib)?;
     create_objects(&it, mib)?;
+    // A follower may still be applying the writes, and a plan would report it as not ready.
+    for member in &it.members {
+        let answers =
+            || report::done(&mut stack::etcdctl(&it.on, member, &["get", "caught-up"])).ok();
+        until_within(Duration::from_mins(10), "a member has applied all writes", answers);
+    }
     it.run("a plan", &["plan", "-detailed-exitcode"])?;
     it.snapshot_and_drill()?;
     defragment(&mut it, mib)?;
@@ -120,6 +126,8 @@ fn create_objects(it: &LargeCluster, mib: u32) -> Result<()> {
     let address = it.on.number(202).to_string();
     let mut proxy = Command::new(it.on.path("programs/kubectl"));
     proxy.arg("--kubeconfig").arg(it.on.path("kubeconfig")).stdout(Stdio::null());
+    // The proxy logs each request that fails because the API server has closed a connection. Such requests are repeated.
+    proxy.stderr(Stdio::null());
     // The environment kills the processes that work in the directory of a host.
     proxy.current_dir(it.on.root("a")).args([
         "proxy",
