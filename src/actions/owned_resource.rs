@@ -76,7 +76,8 @@ impl OwnedResource {
         }
     }
 
-    /// Accepts a full record on any host, because earlier provider versions wrote no short ones.
+    /// Returns true if a record has the current configuration. A record with the list of all nodes is accepted on any host, because
+    /// earlier provider versions wrote that list everywhere.
     fn is_current(&self, record: &Record) -> bool {
         self.short.iter().chain([&self.applied]).any(|it| is_same(&record.applied, it))
     }

@@ -1,12 +1,14 @@
-//! The short record of a large node pool. If each host stored the list of all nodes, a refresh would transfer the square of their number.
-//! So only a few hosts store the list, and the records of the others name those hosts.
+//! Short records: the records of a large node pool that omit the list of its nodes.
+//!
+//! If each of n hosts stored that list, a refresh would transfer n × n entries. So only a few hosts, the holders, store the list, and
+//! the short records on the other hosts name the holders.
 
 use serde_json::{Map, Value as Json};
 use sha256::Sha256;
 
 /// The attribute that lists all nodes.
 const NODES: &str = "nodes";
-/// The attribute that replaces [`NODES`] in a short record. It has the entries of the nodes whose records are complete. An earlier
+/// The attribute that replaces [`NODES`] in a short record. It has the entries of the holders. An earlier
 /// provider finds no nodes in such a record, so it refuses to import it.
 const HOLDERS: &str = "nodes_listed_on";
 /// The size up to which all hosts of a pool store the list.

@@ -16,7 +16,8 @@ use crate::engine::{chain, most_severe};
 
 /// The size in bytes up to which a snapshot is always copied through the provider, because that takes only seconds.
 const SMALL: u64 = 8 << 20;
-/// The time in which a host must list the store. A firewall may drop its packets, and a download would then wait much longer.
+/// Timeout for the listing that checks whether a host can reach the object store. Without that check, a download behind a firewall that
+/// drops packets would delay the restore much longer.
 const PROBE_LIMIT: Duration = Duration::from_secs(10);
 
 impl Restore<'_, '_> {

@@ -49,7 +49,8 @@ fn node_name(host: &FakeHost) -> Option<String> {
 }
 
 impl Cluster {
-    /// Advances the simulation at intervals, and keeps it paused in between. It would otherwise visit every node at each call to a host.
+    /// Advances the simulation every 100 ms, and pauses it in between. Without the pauses, each call to a host updates every simulated
+    /// node, which is too slow for a large pool.
     pub(super) async fn tick(machines: Arc<Machines<Self>>) {
         loop {
             machines.programs().is_paused = false;
