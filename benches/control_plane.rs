@@ -1,5 +1,5 @@
 //! Benchmark of a control plane of three nodes on local hosts: its creation against a script, plans, and the effect of a Kubernetes
-//! upgrade on clients. Writes its table into docs/benchmarks.md.
+//! upgrade on clients. Writes its tables into docs/benchmarks.md.
 //!
 //! `cargo bench --bench control_plane` needs a real engine (TERRAFORM, or `terraform`), `openssl`, `curl`, and etcd and two
 //! versions of Kubernetes by `scripts/lab-binaries`.
@@ -35,7 +35,7 @@ use self::comparison::{Row, alternate, load as load_average, table, timed};
 use self::floor::{PLANS, apply, apply_of_nothing, less, machine, plans};
 use self::load::{Load, Reported};
 use self::local::Local;
-use self::report::{Result, outcome, report};
+use self::report::{Result, outcome, report, report_part};
 use self::stack::{Hand, control_plane, etcd, is_ready, new_environment};
 
 /// Number of control planes that are created.
@@ -44,17 +44,16 @@ const PLANES: usize = 3;
 const LATER: &str = "1.37.3";
 
 fn main() -> ExitCode {
-    outcome(compare())
+    outcome(compare().and_then(|()| measure_upgrade()))
 }
 
 fn compare() -> Result<()> {
     let load = load_average()?;
     let mut rows = creations()?;
     rows.push(unchanged()?);
-    rows.extend(upgrade_rows()?);
     let head = format!(
         "{}, etcd {ETCD}, Kubernetes {VERSION}, load average {load} before it began; {PLANES} control planes, {PLANS} plans, \
-         one upgrade to {LATER}, the first two in turns; medians with their ranges.",
+         in turns; medians with their ranges.",
         machine()?,
     );
     let table = format!("{head}\n\n{}", table("by hand", &rows)?);
@@ -102,17 +101,21 @@ fn unchanged() -> Result<Row> {
 }
 
 /// Measures the effect of an upgrade on clients, behind a load balancer that checks `/readyz`.
-fn upgrade_rows() -> Result<Vec<Row>> {
+fn measure_upgrade() -> Result<()> {
+    let load = load_average()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let (took, reported) = runtime.block_on(upgrade())?;
-    let ms = |what, it: Duration| Row::ms(what, vec![it.as_secs_f64() * 1e3], Vec::new());
-    let failed = vec![f64::from(u32::try_from(reported.failed.len())?)];
-    Ok(vec![
-        ms("an upgrade: longest time without any API server", reported.without_any()),
-        Row { what: "an upgrade: requests that failed", unit: "", ours: failed, peer: Vec::new() },
-        ms("an upgrade: the longest request", reported.longest),
-        ms("an upgrade, without the engine", took),
-    ])
+    let [without_any, longest, took] =
+        [reported.without_any(), reported.longest, took].map(|it| it.as_millis());
+    let text = format!(
+        "{}, etcd {ETCD}, Kubernetes {PREVIOUS}, load average {load} before it began; one upgrade to {LATER}.\n\n\
+         | duration | without any API server | failed requests | longest request |\n| ---: | ---: | ---: | ---: |\n\
+         | {took} ms | {without_any} ms | {} | {longest} ms |\n",
+        machine()?,
+        reported.failed.len()
+    );
+    eprintln!("{text}");
+    report_part("control_plane", "upgrade", &text)
 }
 
 async fn upgrade() -> Result<(Duration, Reported)> {
