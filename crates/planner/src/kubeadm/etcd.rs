@@ -5,7 +5,7 @@ use crate::etcd::{Arguments, Version};
 use crate::hcl::Hcl;
 
 /// The patch release that the provider is tested with, for each minor version. Those of kubeadm are too old to be installed.
-const RELEASES: [Version; 3] = [Version::new(5, 35), Version::new(6, 16), Version::new(7, 3)];
+const RELEASES: [Version; 3] = [Version::new(5, 35), Version::new(6, 16), Version::new(7, 4)];
 
 /// The flags for addresses, files and checks, which the provider sets by itself.
 #[rustfmt::skip]
