@@ -56,6 +56,9 @@ struct Read {
 struct Proxy {
     read: Read,
     servers: BTreeMap<String, Server>,
+    /// The configurations with which the next status queries of Nginx are answered, the last one first. After a reload, the old worker
+    /// still accepts a query that follows one to the new worker.
+    next_answers: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -219,7 +222,12 @@ impl State {
                 None => drop(self.proxies.remove(at)),
                 Some(now) if is_new(self.proxies.get(at).map(|it| &it.read), &now) => {
                     let servers = servers(&now.text);
-                    self.proxies.insert(at.clone(), Proxy { read: now, servers });
+                    let reloaded =
+                        self.proxies.get(at).filter(|it| it.read.process.0 == now.process.0);
+                    let next_answers = reloaded
+                        .map(|old| vec![old.read.text.clone(), now.text.clone()])
+                        .unwrap_or_default();
+                    self.proxies.insert(at.clone(), Proxy { read: now, servers, next_answers });
                 }
                 Some(_) => {}
             }
@@ -363,7 +371,8 @@ impl Around for Machines {
         let at = self.at(host)?;
         let config = self.settled().proxies.get(&at)?.read.text.clone();
         if address == fake_nginx::SOCKET {
-            return fake_nginx::status_line(&config);
+            let during_reload = self.state().proxies.get_mut(&at)?.next_answers.pop();
+            return fake_nginx::status_line(&during_reload.unwrap_or(config));
         }
         if address != SOCKET || description(&config).is_empty() {
             return None;

@@ -44,13 +44,16 @@ pub use self::run_config::RunConfig;
 pub use self::status::{NodeReport, Report, status};
 use crate::actions::identity::random_bytes;
 use crate::actions::{is_former, seen, split_answers};
-use crate::engine::{Fleet, World};
+use crate::engine::{Fleet, World, poll};
 
 /// The kind of this resource in host records.
 pub const KIND: &str = "load_balancer";
 
 /// The time after which an unresponsive process counts as hung.
 const STUCK_AFTER: Duration = Duration::from_secs(15);
+
+/// The longest time for which the old process of a proxy is expected to answer after a reload. Nginx stops it after 100 ms.
+const RELOAD_OVERLAP: Duration = Duration::from_secs(3);
 
 /// The longest time that the virtual IP is expected to have no holder, during a failover or a single link flap.
 const MAX_FAILOVER_TIME: Duration = Duration::from_secs(15);
@@ -164,9 +167,19 @@ impl<'a> Balancer<'a> {
 
     async fn observe_once(&mut self, new_key: &str) {
         let (layouts, run_config) = (&self.layouts, &self.run_config);
-        let answers = self
-            .fleet
-            .each(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
+        let (tried, failed) = (&self.tried, &self.failed);
+        let answers = self.fleet.each(async |key, host| {
+            let layout = &layouts[&key];
+            // After a reload, the old process answers next to the new one for a moment. Its answer must not cause a rollback.
+            let may_overlap = tried.contains(&layout.key) && !failed.contains_key(&layout.key);
+            let is_old = |it: &HostObservation| match &it.facts.proxy {
+                Process::Running(running) => !start::has_spec(running, &run_config.desired),
+                _ => false,
+            };
+            let observe = || observation::observe(&host, layout, run_config);
+            let limit = if may_overlap { RELOAD_OVERLAP } else { Duration::ZERO };
+            poll(limit, start::POLL_INTERVAL, observe, |it| !it.as_ref().is_ok_and(is_old)).await
+        });
         self.observations = seen(answers.await);
         peers::share_key(&mut self.observations, new_key);
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use host::messages::service_request::Action;
 use host::{File, HostError, Locked};
-use planner::load_balancer::{Engine, FileState, Process, Running};
+use planner::load_balancer::{Desired, Engine, FileState, Process, Running};
 
 use super::observation::ask;
 use super::perform::LockedNode;
@@ -14,7 +14,7 @@ use crate::engine::poll;
 
 /// The time to wait for a proxy to become ready. It normally takes under a second, but a backend check can delay the first response.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(8);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The distribution's own Nginx unit.
 const NGINX: &str = "nginx.service";
@@ -60,14 +60,16 @@ pub(super) async fn act(it: &LockedNode, engine: Engine, action: Action) -> Resu
     Ok(())
 }
 
-/// Returns true if the proxy runs the spec. Also compares the backends, because the previous process may differ only in those.
+/// Returns true if the proxy runs the spec.
 async fn runs_spec(it: &LockedNode) -> bool {
     let (process, _) = ask(&it.host, &it.layout, &it.observation.wanted).await;
-    let is_specified = |running: &Running| {
-        let all = running.backends.iter().map(|(name, it)| (name, &it.endpoint));
-        running.matches_spec && all.eq(it.desired.backends.iter())
-    };
-    matches!(&process, Process::Running(it) if is_specified(it))
+    matches!(&process, Process::Running(running) if has_spec(running, &it.desired))
+}
+
+/// Returns true if this process has read the spec. Also compares the backends, because the previous process may differ only in those.
+pub(super) fn has_spec(running: &Running, desired: &Desired) -> bool {
+    let all = running.backends.iter().map(|(name, it)| (name, &it.endpoint));
+    running.matches_spec && all.eq(desired.backends.iter())
 }
 
 /// Records the proxy's open-file limit. Call this after the start, so that a crash causes an extra restart rather than a missed one.
