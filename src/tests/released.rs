@@ -1,7 +1,8 @@
 //! Compatibility tests with the Terraform state and the host files of the first release, from `tests/fixtures/released`. The simulated
 //! hosts run no binaries, so only stored data is checked.
 
-mod second;
+mod captured_lab;
+mod later;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;

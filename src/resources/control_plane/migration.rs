@@ -96,3 +96,22 @@ pub(super) fn converted(
     KIND.clone_into(&mut bundle.kind);
     Ok(bundle)
 }
+
+#[cfg(test)]
+mod tests {
+    use formats::recovery::open;
+
+    use super::*;
+
+    #[test]
+    fn converts_kubeadm_bundle_of_release() {
+        let sealed = include_str!("../../../tests/fixtures/released/1ea2cf97/kubeadm/kubeadm.age");
+        let identity = include_str!("../../../tests/fixtures/released/1ea2cf97/kubeadm/identity");
+        let stored = open(sealed, &identity.trim().parse().unwrap()).unwrap();
+        assert_eq!(stored.kind, KUBEADM_BUNDLE);
+        let names: Vec<_> = stored.files.keys().cloned().collect();
+        let bundle = converted(stored, &ControlPlaneModel::default(), true).unwrap();
+        assert_eq!(bundle.kind, KIND);
+        assert!(bundle.files.keys().eq(&names), "{names:?}");
+    }
+}

@@ -79,4 +79,14 @@ mod tests {
         members.report(addresses(&[2])[0], addresses(&[7, 8]));
         assert_eq!(members, replaced());
     }
+
+    #[test]
+    fn reads_file_of_release() {
+        let text = include_str!(
+            "../../../../tests/fixtures/released/f6388b61/hosts/a/var/lib/kube-etcd-proxy-prod/members.json"
+        );
+        let members: Members = serde_json::from_str(text).unwrap();
+        assert_eq!(members.configured().len(), 1);
+        assert_eq!(members.in_use(false), members.configured());
+    }
 }

@@ -1,68 +1,84 @@
-//! Tests that read what the second release has stored: a cluster on real hosts with a node pool, after a maintenance and a rotation
-//! of keys, and in the middle of a rotation of CAs. The fixtures are in `tests/fixtures/released/4156378d`.
+//! Tests that read what the releases after the first have stored: a cluster on real hosts with a node pool, after a maintenance and a
+//! rotation of keys, and in the middle of a rotation of CAs. Each function below is a test for each release.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::fs;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use clients::kubernetes::fake::{identity, serve};
+use formats::backup::{Activity, activity_path};
+use formats::balancer::{Peers, Report};
+use formats::node::ApiProxy;
 use formats::recovery::open;
-use formats::{renewal, service};
-use host::messages::Subject;
+use formats::{etcd_proxy, renewal, service};
 use planner::control_plane::{Generations, Keyring, Rewrite};
 use planner::host::Owner;
 use planner::maintenance::Phase as MaintenancePhase;
 use planner::node_pool::{Files, Observed};
 use planner::pki::rotation::{Ca, Phase};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
-use testkit::hosts::{Around, Failure, FakeHost};
 use tfplugin::api::Context;
 use tfplugin::model::{Model, decode};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 use tfplugin::wire::decode_state;
-use tokio::io::DuplexStream;
 use tokio_util::sync::CancellationToken;
 
+use super::captured_lab::{Cluster, Release};
 use super::{
     AGE_IDENTITY, ControlPlane, DnsRecord, EtcdBackup, EtcdCluster, KubeconfigFile, LoadBalancer,
-    OnHosts, drift_of_files, host_with_files, keeps_object, keeps_text, private, stored_in,
-    terraform_with,
+    OnHosts, drift_of_files, keeps_object, keeps_text, private, terraform_with,
 };
+use crate::actions::holders;
 use crate::actions::maintenance::{self, Maintenance};
 use crate::actions::node_pool::{DrainPolicy, Pool};
+use crate::engine::record::Record;
 use crate::engine::{ApprovedChanges, Fleet, Run, World as _};
-use crate::provider::Client;
 use crate::resources::maintenance::HostMaintenance;
 use crate::resources::node_pool::NodePool;
-use crate::resources::registry;
 use crate::shared::control_plane_access::session;
 use crate::shared::etcd_access;
 use crate::shared::explain::run;
 use crate::shared::host_resource::HostResource;
-use crate::tests::fake_engine::{SimulatedHosts, Terraform};
+use crate::tests::fake_engine::Terraform;
 
 const PKI: &str = "hosts/a/etc/kubernetes-prod/pki";
 
-fn fixture(path: &str) -> PathBuf {
-    super::fixture("4156378d").join(path)
-}
+/// The release before the etcd proxy, the monitor, and corrections of the files of etcd and the nodes.
+const SECOND: Release = Release("4156378d");
+/// The last release without the etcd proxy and the monitor.
+const THIRD: Release = Release("1ea2cf97");
+const FOURTH: Release = Release("f6388b61");
 
-fn text(path: &str) -> String {
-    fs::read_to_string(fixture(path)).unwrap()
+/// Generates the tests of one release in a module.
+macro_rules! tests_of {
+    ($module:ident, $release:ident) => {
+        mod $module {
+            tests_of![$release:
+                keeps_state_and_private_data,
+                keeps_pending_repairs_of_pool,
+                keeps_text_of_host_files,
+                keeps_settings_of_renewal_services,
+                opens_keyring,
+                opens_unfinished_ca_rotations,
+                opens_recovery_bundle_with_rotated_keys,
+                keeps_unit_of_maintenance;
+                finds_only_corrections_in_host_files,
+                renders_pool_files_that_need_no_drain,
+                reads_maintenance_notes,
+                starts_services_after_interrupted_maintenance
+            ];
+        }
+    };
+    ($release:ident: $($test:ident),+; $($on_hosts:ident),+) => {
+        $(#[test] fn $test() { super::$test(super::$release); })+
+        $(#[tokio::test(start_paused = true)] async fn $on_hosts() { super::$on_hosts(super::$release).await; })+
+    };
 }
-
-fn parsed(path: &str) -> Json {
-    text(path).parse().unwrap()
-}
-
-fn stored(kind: &str) -> Json {
-    stored_in(&fixture("state.json"), kind)
-}
+tests_of!(second, SECOND);
+tests_of!(third, THIRD);
+tests_of!(fourth, FOURTH);
 
 fn model<M: Model>(attributes: &Json) -> M {
     decode(&decode_state(attributes, M::schema(0).ty()).unwrap()).unwrap()
@@ -75,102 +91,28 @@ fn new_run() -> Run {
     )
 }
 
-/// The captured hosts by their addresses, with an API server that lists the captured Node objects.
-struct Cluster(HashMap<String, FakeHost>);
-
-impl Cluster {
-    fn new() -> Arc<Self> {
-        let hosts = ["a", "w1"]
-            .map(|name| (address(name), host_with_files(name, &fixture("hosts").join(name))));
-        Arc::new(Self(hosts.into()))
-    }
-
-    /// Starts the API server. It gets a new certificate of the captured CA, because the captured certificate expires.
-    fn with_api() -> Arc<Self> {
-        let cluster = Self::new();
-        let subject = Subject { addresses: vec![address("a")], ..Subject::default() };
-        let host = cluster.host("a");
-        host.issue_certificates("/etc/api.crt", "/etc/kubernetes-prod/pki/ca", &subject, 3600);
-        host.put_into(Arc::<Self>::downgrade(&cluster));
-        cluster
-    }
-
-    fn host(&self, name: &str) -> &FakeHost {
-        &self.0[&address(name)]
-    }
-
-    /// Returns a configured provider that connects to these hosts.
-    fn client(&self) -> Client {
-        Terraform::new(Arc::clone(&registry().resources[NodePool::NAME]), json!({})).client(self)
-    }
-
-    /// Returns an object of the state with its pinned host keys replaced by those of the simulated hosts.
-    fn object(&self, kind: &str) -> Json {
-        let pool: Json = serde_json::from_slice(&private(&stored("ha_node_pool"))).unwrap();
-        let mut object = stored(kind);
-        let mut data = String::from_utf8(private(&object)).unwrap();
-        for (address, host) in &self.0 {
-            data = data.replace(pool["pins"][address].as_str().unwrap(), &host.host_key());
-        }
-        object["private"] = BASE64_STANDARD.encode(data).into();
-        object
-    }
+fn keeps_state_and_private_data(release: Release) {
+    keeps_object::<DnsRecord>(&release.stored("ha_dns_record"));
+    keeps_object::<KubeconfigFile>(&release.stored("ha_kubeconfig_file"));
+    keeps_object::<HostMaintenance>(&release.stored("ha_maintenance"));
+    keeps_object::<OnHosts<ControlPlane>>(&release.stored("ha_control_plane"));
+    keeps_object::<OnHosts<EtcdBackup>>(&release.stored("ha_etcd_backup"));
+    keeps_object::<OnHosts<EtcdCluster>>(&release.stored("ha_etcd_cluster"));
+    keeps_object::<OnHosts<LoadBalancer>>(&release.stored("ha_load_balancer"));
+    keeps_object::<OnHosts<NodePool>>(&release.stored("ha_node_pool"));
 }
 
-fn address(name: &str) -> String {
-    let pool = stored("ha_node_pool");
-    pool["attributes"]["nodes"][name]["host"]["address"].as_str().unwrap().to_owned()
-}
-
-impl SimulatedHosts for Cluster {
-    fn fakes(&self) -> HashMap<String, FakeHost> {
-        self.0.clone()
-    }
-}
-
-impl Around for Cluster {
-    fn comes(&self, _: &FakeHost, _: Option<&str>) -> Option<Failure> {
-        None
-    }
-
-    fn connect(&self, host: &FakeHost, _: &str) -> Option<DuplexStream> {
-        let [ca, certificate, key] =
-            ["/etc/kubernetes-prod/pki/ca.crt", "/etc/api.crt", "/etc/api.key"]
-                .map(|it| host.file(it).unwrap());
-        let answer = |path: &str| match path {
-            "/readyz" => (200, "ok".to_owned()),
-            "/api/v1/nodes" => (200, text("nodes.json")),
-            _ => (404, String::new()),
-        };
-        let (near, far) = tokio::io::duplex(64 << 10);
-        tokio::spawn(serve(far, identity(&ca, &certificate, &key)?, Box::new(answer)));
-        Some(near)
-    }
-}
-
-#[test]
-fn keeps_state_and_private_data() {
-    keeps_object::<DnsRecord>(&stored("ha_dns_record"));
-    keeps_object::<KubeconfigFile>(&stored("ha_kubeconfig_file"));
-    keeps_object::<HostMaintenance>(&stored("ha_maintenance"));
-    keeps_object::<OnHosts<ControlPlane>>(&stored("ha_control_plane"));
-    keeps_object::<OnHosts<EtcdBackup>>(&stored("ha_etcd_backup"));
-    keeps_object::<OnHosts<EtcdCluster>>(&stored("ha_etcd_cluster"));
-    keeps_object::<OnHosts<LoadBalancer>>(&stored("ha_load_balancer"));
-    keeps_object::<OnHosts<NodePool>>(&stored("ha_node_pool"));
-}
-
-#[test]
-fn keeps_pending_repairs_of_pool() {
-    let pool = parsed("pool-with-drift.json");
+fn keeps_pending_repairs_of_pool(release: Release) {
+    let pool = release.parsed("pool-with-drift.json");
     keeps_object::<OnHosts<NodePool>>(&pool);
     let data: Json = serde_json::from_slice(&private(&pool)).unwrap();
-    assert_eq!(data["needs"], json!({"a": "Start", "w1": "Drain"}));
+    // Later releases rewrite an edited file without a drain.
+    let of_edited_file = if release == SECOND { "Drain" } else { "Rewrite" };
+    assert_eq!(data["needs"], json!({"a": "Start", "w1": of_edited_file}));
 }
 
-#[test]
-fn keeps_text_of_host_files() {
-    keeps_text(&fixture("hosts"), |name, text| {
+fn keeps_text_of_host_files(release: Release) {
+    keeps_text(&release.fixture("hosts"), |name, text| {
         // The parser accepts a unit only if it can render the same text. The units of the pool have a test of their own.
         if !["kubelet", "containerd"].contains(&name) {
             service::parse(name, text, "").unwrap();
@@ -179,19 +121,51 @@ fn keeps_text_of_host_files() {
     });
 }
 
+/// Asserts that a JSON file is the same after a round trip through today's type, which would drop or reject a renamed field.
+#[track_caller]
+fn keeps_json<T: Serialize + DeserializeOwned>(release: Release, path: &str) {
+    let stored = release.parsed(path);
+    let again = json!(serde_json::from_value::<T>(stored.clone()).unwrap());
+    // Later versions may add fields.
+    for (key, value) in stored.as_object().unwrap() {
+        assert_eq!(again[key], *value, "{path}: {key}");
+    }
+}
+
 #[test]
-fn keeps_settings_of_renewal_services() {
+fn keeps_activity_of_backup() {
+    for release in [THIRD, FOURTH] {
+        keeps_json::<Activity>(release, &format!("hosts/a{}", activity_path("store", "nightly")));
+    }
+}
+
+#[test]
+fn keeps_files_of_proxies_and_monitor() {
+    keeps_json::<etcd_proxy::Settings>(FOURTH, "hosts/a/etc/kubernetes-prod/etcd-proxy.json");
+    keeps_json::<ApiProxy>(FOURTH, "hosts/w1/etc/kubelet/api-proxy.json");
+    keeps_json::<Peers>(FOURTH, "hosts/a/etc/balancer-front/peers.json");
+    keeps_json::<Report>(FOURTH, "monitor.json");
+}
+
+#[test]
+fn keeps_short_record_of_pool() {
+    let text = FOURTH.text("short-record");
+    let record = Record::parse(1, text.as_bytes()).unwrap();
+    assert_eq!(holders(&record.applied).unwrap().len(), 5);
+    assert_eq!(record.print().unwrap(), text);
+}
+
+fn keeps_settings_of_renewal_services(release: Release) {
     for name in ["renew-certificates-etcd-store", "renew-certificates-kubernetes-prod"] {
-        let unit = text(&format!("hosts/a/etc/systemd/system/{name}.service"));
+        let unit = release.text(&format!("hosts/a/etc/systemd/system/{name}.service"));
         let argument = &service::parse(name, &unit, "").unwrap().arguments[1];
         let settings: renewal::Settings = serde_json::from_str(argument).unwrap();
         assert_eq!(serde_json::to_string(&settings).unwrap(), *argument);
     }
 }
 
-#[test]
-fn opens_keyring() {
-    let file = parsed(&format!("{PKI}/keyring.json"));
+fn opens_keyring(release: Release) {
+    let file = release.parsed(&format!("{PKI}/keyring.json"));
     let keyring: Keyring = serde_json::from_value(file["v1"].clone()).unwrap();
     assert_eq!(json!({"v1": keyring}), file);
 
@@ -199,45 +173,45 @@ fn opens_keyring() {
         (keyring.rotation, Generations { encryption_key: 2, service_account_key: 2 });
     assert_eq!((rotation.newest, rotation.active), (second, second));
     assert_eq!((rotation.rewrite, rotation.trusts_previous), (Rewrite::Done(0), true));
-    let encryption = text("hosts/a/etc/kubernetes-prod/encryption.yaml");
+    let encryption = release.text("hosts/a/etc/kubernetes-prod/encryption.yaml");
     assert!(encryption.contains(keyring.encryption_keys[&2].base64()));
-    assert_eq!(keyring.account_keys[&1].private, text(&format!("{PKI}/sa.key")));
-    assert_eq!(keyring.account_keys[&2].private, text(&format!("{PKI}/sa-active.key")));
+    assert_eq!(keyring.account_keys[&1].private, release.text(&format!("{PKI}/sa.key")));
+    assert_eq!(keyring.account_keys[&2].private, release.text(&format!("{PKI}/sa-active.key")));
 }
 
-#[test]
-fn opens_unfinished_ca_rotations() {
+fn opens_unfinished_ca_rotations(release: Release) {
     for (kind, directory, names) in [
         ("ha_etcd_cluster", "hosts/a/etc/etcd-store", &["ca"][..]),
         ("ha_control_plane", PKI, &["ca", "front-proxy-ca"]),
     ] {
-        let file = &parsed(&format!("{directory}/ca-rotation.json"))["v1"];
+        let file = &release.parsed(&format!("{directory}/ca-rotation.json"))["v1"];
         let cas: BTreeMap<String, Ca> = serde_json::from_value(file["cas"].clone()).unwrap();
         assert_eq!(json!(cas), file["cas"], "{kind}");
         assert!(cas.keys().eq(names), "{kind}");
 
         let ca = &cas["ca"];
         assert_eq!((ca.generation, ca.phase), (2, Phase::Publish), "{kind}");
-        assert_eq!(ca.previous.as_ref().unwrap().key, text(&format!("{directory}/ca/ca.key")));
-        assert_eq!(ca.newest.key, text(&format!("{directory}/ca-newest/ca.key")));
-        assert_eq!(ca.published(), stored(kind)["attributes"]["ca_certificate"], "{kind}");
+        assert_eq!(
+            ca.previous.as_ref().unwrap().key,
+            release.text(&format!("{directory}/ca/ca.key"))
+        );
+        assert_eq!(ca.newest.key, release.text(&format!("{directory}/ca-newest/ca.key")));
+        assert_eq!(ca.published(), release.stored(kind)["attributes"]["ca_certificate"], "{kind}");
     }
 }
 
-#[test]
-fn opens_recovery_bundle_with_rotated_keys() {
-    let object = stored("ha_control_plane");
+fn opens_recovery_bundle_with_rotated_keys(release: Release) {
+    let object = release.stored("ha_control_plane");
     let sealed = object["attributes"]["recovery_bundle"].as_str().unwrap();
     let bundle = open(sealed, &AGE_IDENTITY.parse().unwrap()).unwrap();
     for file in ["keyring.json", "ca-rotation.json", "sa.key", "secretbox.key"] {
-        assert_eq!(bundle.files[file], text(&format!("{PKI}/{file}")), "{file}");
+        assert_eq!(bundle.files[file], release.text(&format!("{PKI}/{file}")), "{file}");
     }
 }
 
 /// Today's provider derives the same units, keys and restart stamps from the keyring and the CA files. The stopped service at the end
 /// proves that the host was read. The files of the load balancer depend on package versions, which simulated hosts do not report.
-#[tokio::test(start_paused = true)]
-async fn finds_only_corrections_in_host_files() {
+async fn finds_only_corrections_in_host_files(release: Release) {
     // Copies of the agent were not captured, and certificates and snapshots grow old.
     let expected =
         ["renew-certificates-", "backup/ha-agent is missing", "expires on", "expired on"];
@@ -248,12 +222,17 @@ async fn finds_only_corrections_in_host_files() {
         found
     };
     let lacks_oom_score = "a: etcd-store.service was written by an earlier provider version";
+    let of_etcd: &[&str] = match release {
+        SECOND | THIRD => &[lacks_oom_score, super::LACKS_NAME],
+        _ => &[],
+    };
+    // A release either has no etcd proxy, or one whose settings name the release's agent.
     for (kind, unit, corrections) in [
-        ("ha_etcd_cluster", "etcd-store.service", &[lacks_oom_score, super::LACKS_NAME][..]),
+        ("ha_etcd_cluster", "etcd-store.service", of_etcd),
         ("ha_control_plane", "kube-apiserver-prod.service", &[super::LACKS_PROXY]),
         ("ha_etcd_backup", "etcd-backup-store_nightly.service", &[]),
     ] {
-        let cluster = Cluster::new();
+        let cluster = Cluster::new(release);
         let (mut terraform, config) = terraform_with(kind, &cluster.object(kind));
         terraform.has_empty_plan(&cluster, Some(&config)).await;
         assert_eq!(unexpected(&terraform), corrections, "{kind}");
@@ -279,16 +258,15 @@ async fn observe_pool(cluster: &Cluster) -> Observed {
 }
 
 /// The planner drains each node whose restart stamp differs from the one that today's provider computes. Other files are only rewritten.
-#[tokio::test(start_paused = true)]
-async fn renders_pool_files_that_need_no_drain() {
-    let cluster = Cluster::with_api();
+async fn renders_pool_files_that_need_no_drain(release: Release) {
+    let cluster = Cluster::with_api(release);
     let files = |observed: &Observed| observed.seen().map(|it| it.1.files).collect::<Vec<_>>();
     let observed = observe_pool(&cluster).await;
     assert_eq!(files(&observed), [Files::Current, Files::Current]);
     for (name, facts) in observed.seen() {
         assert_eq!(facts.owner, Owner::Ours { is_current: true }, "{name}");
         assert!(!facts.lacks_images, "{name}");
-        assert!(facts.needs_rewrite, "{name} already has the corrected files");
+        assert_eq!(facts.needs_rewrite, release == SECOND, "{name}");
         assert!(observed.node(name).unwrap().matches_spec, "{name}");
     }
 
@@ -299,8 +277,8 @@ async fn renders_pool_files_that_need_no_drain() {
 }
 
 /// Returns the phase of the host `a` in the maintenance with this id, when the host has this note.
-async fn maintenance_phase(note: &str, id: &str) -> MaintenancePhase {
-    let (cluster, object) = (Cluster::with_api(), stored("ha_maintenance"));
+async fn maintenance_phase(release: Release, note: &str, id: &str) -> MaintenancePhase {
+    let (cluster, object) = (Cluster::with_api(release), release.stored("ha_maintenance"));
     let note = note.strip_prefix("format 1\n").unwrap();
     cluster.host("a").remember("maintenance-host.notes", 1, note);
     let client = cluster.client();
@@ -322,28 +300,27 @@ async fn maintenance_phase(note: &str, id: &str) -> MaintenancePhase {
     Maintenance::new(&mut fleet, config, &run).observe().await.unwrap().hosts[0].phase
 }
 
-#[tokio::test(start_paused = true)]
-async fn reads_maintenance_notes() {
-    let done = text("hosts/a/var/lib/ha-agent/records/maintenance-host.notes");
+async fn reads_maintenance_notes(release: Release) {
+    let done = release.text("hosts/a/var/lib/ha-agent/records/maintenance-host.notes");
     let note: Json = done.split_once('\n').unwrap().1.parse().unwrap();
     let id = note["Done"]["id"].as_str().unwrap();
     for (note, id, phase) in [
-        (&text("maintenance/Begun"), id, MaintenancePhase::Begun),
-        (&text("maintenance/Ran"), id, MaintenancePhase::Maintained),
+        (&release.text("maintenance/Begun"), id, MaintenancePhase::Begun),
+        (&release.text("maintenance/Ran"), id, MaintenancePhase::Maintained),
         (&done, id, MaintenancePhase::Done),
         (&done, "the next maintenance", MaintenancePhase::Pending),
     ] {
-        assert_eq!(maintenance_phase(note, id).await, phase, "{note}");
+        assert_eq!(maintenance_phase(release, note, id).await, phase, "{note}");
     }
 }
 
 /// The user has interrupted the apply while the command ran on `a`, whose services were stopped for it.
-#[tokio::test(start_paused = true)]
-async fn starts_services_after_interrupted_maintenance() {
+async fn starts_services_after_interrupted_maintenance(release: Release) {
     use tfplugin::api::{Object, Resource as _, Wanted};
 
-    let (cluster, attributes) = (Cluster::new(), stored("ha_maintenance")["attributes"].take());
-    let (host, note) = (cluster.host("a"), text("maintenance/Ran"));
+    let (cluster, attributes) =
+        (Cluster::new(release), release.stored("ha_maintenance")["attributes"].take());
+    let (host, note) = (cluster.host("a"), release.text("maintenance/Ran"));
     host.remember("maintenance-host.notes", 1, note.strip_prefix("format 1\n").unwrap());
     let units = ["kube-apiserver-prod.service", "etcd-store.service"];
     for unit in units {
@@ -361,9 +338,11 @@ async fn starts_services_after_interrupted_maintenance() {
     assert_eq!(units.map(|it| host.runs(it)), [true; 2], "{:?}", applied.diags);
 }
 
-#[test]
-fn keeps_unit_of_maintenance() {
-    let command = stored("ha_maintenance")["attributes"]["command"].clone();
+fn keeps_unit_of_maintenance(release: Release) {
+    let command = release.stored("ha_maintenance")["attributes"]["command"].clone();
     let command: Vec<String> = serde_json::from_value(command).unwrap();
-    assert_eq!(service::render_command(&command), text("maintenance/ha-maintenance.service"));
+    let unit = release.text("maintenance/ha-maintenance.service");
+    let rest = unit.strip_prefix(&service::render_command(&command)).unwrap();
+    // Only the settings for unattended package managers may follow the command.
+    assert_eq!(rest.is_empty(), [SECOND, THIRD].contains(&release), "{unit}");
 }
