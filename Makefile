@@ -13,7 +13,7 @@ install:
 
 ## make test         Run all checks required before a merge; installs the tools that they need
 test:
-	@scripts/stages setup fmt shell deny advisories build parts agents tfplugindocs providers nextest lab doctest go-plugin
+	@scripts/stages setup fmt shell deny advisories build parts agents release tfplugindocs doctest go-plugin providers demo nextest lab
 
 ## make check        Run the quick checks: formatting, lints and unit tests
 check:
@@ -21,12 +21,17 @@ check:
 
 ## make lab          Run the tests on systemd-nspawn hosts on this machine (needs root)
 lab:
-	@scripts/stages setup agents lab
+	@scripts/stages setup build agents release lab
 
 ## make soak         Run the long tests, such as killing the provider after every step (needs root)
 ##                     PART=lab-etcd         run one part of .config/soak-parts.txt; all of them take many hours
+##                     SLICE=HEAD            run the 15 minutes of it that CI runs for a commit
 soak:
+ifdef SLICE
+	@scripts/stages setup build agents && scripts/soak-slice '$(SLICE)'
+else
 	@parts=$$(scripts/soak parts $(PART)) && scripts/stages setup build agents $$(printf 'soak-%s ' $$parts)
+endif
 
 ## make demo         Create, break, repair, restore and destroy a control plane on this machine
 ##                     ENGINE=tofu           use OpenTofu instead of Terraform
@@ -45,7 +50,7 @@ demo-plugin:
 
 ## make docs         Regenerate the reference pages in docs/ and the tables in the module's README
 docs:
-	@UPDATE=1 cargo test --locked --test docs
+	@UPDATE=1 scripts/cargo test --test docs
 
 ## make fuzz         Run every fuzz target
 ##                     FUZZ_SECONDS=60       time per target

@@ -31,6 +31,7 @@ use harness::lab::control_plane::VERSION;
 use harness::lab::redundancy::Redundancy;
 use harness::lab::stacked::{BACKUP, RESTORE, Stacked};
 use harness::load::{Lap, Load};
+use harness::release::Release;
 
 use self::comparison::{figures, load};
 use self::floor::{logs, machine};
@@ -103,7 +104,7 @@ fn publish() -> Result<()> {
 fn measure(name: &'static str, release: Option<&str>) -> Result<Vec<Measured>> {
     let mut on = Stacked::new(Engine::Terraform, 6).ok_or("there are no hosts to measure with")?;
     if let Some(commit) = release {
-        on.use_release(commit);
+        on.use_release(&Release::build(commit));
     }
     let mut side = Side { name, on, logs: logs("operations").join(name), measured: Vec::new() };
     eprintln!("{name}: the logs are in {}", side.logs.display());

@@ -18,6 +18,46 @@ fail() {
 
 have() { command -v "$1" >/dev/null 2>&1; }
 
+# use_tools: puts the tools of `make test` and the agent for tests into the environment. Installs the tools if necessary.
+use_tools() {
+    [[ -e $target/tools.env ]] || scripts/setup
+    # shellcheck source=/dev/null
+    source "$target/tools.env"
+    export HA_AGENT_DIRECTORY=${HA_AGENT_DIRECTORY:-$target/agents}
+}
+
+# last_release: prints the commit of the last release.
+last_release() { cat "$root/tests/fixtures/released/last"; }
+
+# engine_version PROGRAM: prints the version of a Terraform or OpenTofu binary.
+engine_version() {
+    CHECKPOINT_DISABLE=1 TF_CLI_CONFIG_FILE=/dev/null "$1" version -json 2>/dev/null |
+        sed -n 's/.*"terraform_version": *"\([^"]*\)".*/\1/p'
+}
+
+print_engines() { say "engines: Terraform $(engine_version "$TERRAFORM"), OpenTofu $(engine_version "$TOFU")"; }
+
+# entries FILE: prints the lines of a table without its comments and empty lines.
+entries() { sed -e '/^#/d' -e '/^$/d' "$1"; }
+
+print_known_failures() { entries "$root/.config/known-failures.txt" | sed 's/^/KNOWN FAILURE: /'; }
+
+# with_test_ids: joins the last two words of each line, nextest's binary ID and a test's name, to the form BINARY/TEST.
+with_test_ids() {
+    sed -E 's,(^| )terraform-provider-ha::([^ ]+ [^ ]+)$,\1\2,; s,(^| )terraform-provider-ha ([^ ]+)$,\1provider \2,; s, ([^ ]+)$,/\1,'
+}
+
+# filter_of TEST…: prints the nextest filter that selects tests of the form BINARY/TEST.
+filter_of() {
+    local test binary separator=
+    for test in "$@"; do
+        binary=${test%/*}
+        [[ $binary != provider ]] || binary=terraform-provider-ha
+        printf '%s(binary_id(/^(terraform-provider-ha::)?%s$/) & test(=%s))' "$separator" "${binary//\//\\/}" "${test##*/}"
+        separator=' | '
+    done
+}
+
 # conda_install PACKAGE=VERSION DIRECTORY: installs one package of conda-forge, without its dependencies. Fails without micromamba.
 conda_install() { have micromamba && micromamba create -y -q --no-deps --override-channels -c conda-forge -p "$2" "$1" >&2; }
 

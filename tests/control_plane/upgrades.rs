@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use harness::binaries::{COMPONENTS, binaries};
 use harness::engine::Engine;
+use harness::guide::{IDENTITY, RECIPIENT};
 use harness::lab::clients::{Clients, Lap, Place};
-use harness::lab::cluster::VERSIONS;
+use harness::lab::cluster::{OLDER_PATCH, VERSIONS};
 use harness::lab::control_plane::PREVIOUS;
 use harness::local_control_plane::{ControlPlaneEnv, ETCD, NODES, VERSION};
 use harness::local_hosts::processes_of;
@@ -25,12 +26,8 @@ type Versions = [&'static str; 2];
 
 const NEWEST: Versions = [ETCD, VERSION];
 /// The patch releases before [`NEWEST`].
-const OLDER_PATCHES: Versions = ["3.7.3", "1.37.2"];
+const OLDER_PATCHES: Versions = [OLDER_PATCH, "1.37.2"];
 const EMULATED: &str = r#"emulated_version = "1.36""#;
-
-/// An age key pair.
-const IDENTITY: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
-const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
 
 /// The time in which each writer verifies all of its earlier writes.
 const ROUND: Duration = Duration::from_secs(4);

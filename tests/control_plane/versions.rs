@@ -6,11 +6,8 @@ use harness::binaries::COMPONENTS;
 use harness::binaries::binaries;
 use harness::local_control_plane::{ControlPlaneEnv, VERSION};
 use harness::processes::until;
+use harness::relabeled::{LATER_KUBERNETES as LATER, mislabel, relabel_kubernetes};
 use rustix::process::{Signal, kill_process};
-
-use crate::support::relabeled::{digest, mislabel, relabel};
-
-const LATER: &str = "1.37.9";
 
 /// Expects `on` to have one node, `a`, that runs [`VERSION`].
 pub(super) fn refuses_and_repairs_mislabeled_kubernetes(on: &ControlPlaneEnv) {
@@ -28,13 +25,7 @@ pub(super) fn refuses_and_repairs_mislabeled_kubernetes(on: &ControlPlaneEnv) {
     assert_eq!(on.attributes()["version"], VERSION);
 
     let sources = binaries("kubernetes", VERSION).unwrap();
-    for program in COMPONENTS {
-        let file = on.path("programs").join(program);
-        relabel(&sources.join(program), &file, &format!("v{VERSION}"), &format!("v{LATER}"));
-        let sum = on.path("programs").join(format!("{program}.sha256"));
-        fs::remove_file(&sum).unwrap();
-        fs::write(sum, digest(&file)).unwrap();
-    }
+    relabel_kubernetes(&sources, &on.path("programs"));
     spec(LATER);
     on.apply_until_clean();
     runs(on, LATER);

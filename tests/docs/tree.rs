@@ -27,7 +27,7 @@ pub(crate) fn compare(word: &str, root: &Path, pages: &[Page], ours: impl Fn(&st
     errors.extend(orphans.map(|it| format!("{it} has no generated page")));
     assert!(
         errors.is_empty(),
-        "in {}:\n{}\n`UPDATE={word} cargo test --test docs` writes all of them again",
+        "in {}:\n{}\n`UPDATE={word} scripts/cargo test --test docs` writes all of them again",
         root.display(),
         errors.join("\n"),
     );
@@ -107,7 +107,7 @@ fn reports_stale_missing_and_extra_files() {
         "index.md is stale: line 2 is\n  b\nand would become\n  c",
         "resources/new.md is missing",
         "resources/old.md has no generated page",
-        "`UPDATE=never cargo test --test docs`",
+        "`UPDATE=never scripts/cargo test --test docs`",
     ] {
         assert!(reported.contains(part), "{reported}");
     }

@@ -6,11 +6,11 @@ use std::process::Command;
 
 use harness::local_etcd::{Local, VERSION};
 use harness::processes::until;
+use harness::relabeled::{mislabel, relabel};
 use rustix::process::{Signal, kill_process};
 
 use crate::etcd::mirror::{provider, provider_that, serve, urls};
 use crate::support::engines::for_each_engine_with_etcd;
-use crate::support::relabeled::{mislabel, relabel};
 
 for_each_engine_with_etcd![refuses_and_repairs_mislabeled_etcd];
 

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use harness::relabeled::{digest, relabel};
 use planner::control_plane::{Arguments, Component};
 use terraform_provider_ha::engine::chain;
 
 use crate::kubernetes::local::Local;
-use crate::support::relabeled::{digest, relabel};
 
 /// The line that the bad API server logs before it exits.
 const CAUSE: &str = "Error: failed to create listener";

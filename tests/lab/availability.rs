@@ -8,6 +8,7 @@ use std::time::Duration;
 use harness::engine::Engine;
 use harness::lab::availability::{Fault, Outcome, Role, Trial};
 use harness::lab::stacked::Stacked;
+use harness::release::Release;
 
 use crate::health::status;
 
@@ -99,7 +100,7 @@ fn gives_proxy_to_released_cluster_without_restart() {
         on.configure(&[0, 1, 2, 3], &[], &format!("{SERVERS}\netcd_members = {members}\n{more}"));
     };
     let (before, after) = (r#"["h0", "h1", "h2"]"#, r#"["h1", "h2", "h3"]"#);
-    on.use_release("1ea2cf97");
+    on.use_release(&Release::build("1ea2cf97"));
     configure(&on, before, "");
     on.at().apply();
     let kubernetes = ["kube-apiserver-prod", "kube-controller-manager-prod", "kube-scheduler-prod"];

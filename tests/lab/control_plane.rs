@@ -17,25 +17,7 @@ fn runs_under_systemd() {
     on.spec(&[("a", 0), ("b", 1)], "");
     on.on.at.apply_until_clean();
     for host in [0, 1] {
-        assert_eq!(on.status(host, "/readyz"), "200");
-        assert_eq!(on.status(host, "/api"), "401");
-        for component in COMPONENTS {
-            let pid = on.shown(host, component, "MainPID");
-            let user = on.on.lab.ssh(host, &format!("stat -c %U /proc/{pid}"));
-            assert_eq!(user.trim(), component, "no component runs as root");
-            assert_eq!(on.shown(host, component, "NRestarts"), "0");
-            assert_eq!(on.shown(host, component, "UnitFileState"), "enabled");
-            assert_eq!(on.shown(host, component, "NoNewPrivileges"), "yes");
-            let unit = format!("stat -c '%a %U:%G' /etc/systemd/system/{component}-prod.service");
-            assert_eq!(on.on.lab.ssh(host, &unit), "600 root:root\n");
-            on.on.lab.assert_confined(host, &[&format!("{component}-prod")]);
-        }
-        let list =
-            "cd /etc/kubernetes-prod && find . -name '*.key' -printf '%m %u %p\\n' | sort -k3";
-        let keys = on.on.lab.ssh(host, list);
-        assert!(keys.contains("600 root ./pki/ca/ca.key"), "{keys}");
-        assert!(keys.contains("600 kube-apiserver ./pki/sa.key"), "{keys}");
-        assert!(keys.lines().all(|it| it.starts_with("600 ")), "{keys}");
+        assert_hardened(&on, host);
     }
 
     let metrics = format!("curl -sf http://{}:2381/metrics", on.on.lab.address(0));
@@ -80,6 +62,28 @@ fn runs_under_systemd() {
     for (host, before) in before.iter().enumerate() {
         crate::examples::leaves_what_is_documented(&on.on.lab, host, before);
     }
+}
+
+/// Asserts that the components on a host serve, have never crashed, and run with the least privileges.
+pub(crate) fn assert_hardened(on: &ControlPlaneEnv, host: usize) {
+    assert_eq!(on.status(host, "/readyz"), "200");
+    assert_eq!(on.status(host, "/api"), "401");
+    for component in COMPONENTS {
+        let pid = on.shown(host, component, "MainPID");
+        let user = on.on.lab.ssh(host, &format!("stat -c %U /proc/{pid}"));
+        assert_eq!(user.trim(), component, "no component runs as root");
+        assert_eq!(on.shown(host, component, "NRestarts"), "0");
+        assert_eq!(on.shown(host, component, "UnitFileState"), "enabled");
+        assert_eq!(on.shown(host, component, "NoNewPrivileges"), "yes");
+        let unit = format!("stat -c '%a %U:%G' /etc/systemd/system/{component}-prod.service");
+        assert_eq!(on.on.lab.ssh(host, &unit), "600 root:root\n");
+        on.on.lab.assert_confined(host, &[&format!("{component}-prod")]);
+    }
+    let list = "cd /etc/kubernetes-prod && find . -name '*.key' -printf '%m %u %p\\n' | sort -k3";
+    let keys = on.on.lab.ssh(host, list);
+    assert!(keys.contains("600 root ./pki/ca/ca.key"), "{keys}");
+    assert!(keys.contains("600 kube-apiserver ./pki/sa.key"), "{keys}");
+    assert!(keys.lines().all(|it| it.starts_with("600 ")), "{keys}");
 }
 
 /// Waits for a scheduled snapshot. Snapshots of an apply would not test the service's sandbox, because they are taken outside it.

@@ -24,6 +24,8 @@ const LAST: [usize; 3] = [4, 5, 6];
 struct ApiServers {
     /// The process IDs on each host.
     processes: BTreeMap<usize, BTreeSet<i32>>,
+    /// The process IDs of the dry runs on each host, in which the binary only validates its settings.
+    dry_runs: BTreeMap<usize, BTreeSet<i32>>,
     /// The hosts whose API server ran at some time without the etcd proxy.
     direct: BTreeSet<usize>,
 }
@@ -35,8 +37,9 @@ impl ApiServers {
             let list = arguments.split('\0').find(|it| it.starts_with("--etcd-servers="));
             // Without the list, the process only prints its version or its flags.
             let Some(list) = list else { continue };
-            self.processes.entry(host).or_default().insert(id.as_raw_nonzero().get());
-            // A dry run has an address at which no server listens.
+            let is_dry_run = arguments.split('\0').any(|it| it == "--bind-address=127.0.0.1");
+            let seen = if is_dry_run { &mut self.dry_runs } else { &mut self.processes };
+            seen.entry(host).or_default().insert(id.as_raw_nonzero().get());
             if list.contains(":2379") {
                 self.direct.insert(host);
             }
@@ -55,7 +58,7 @@ fn apply(on: &Stacked) -> ApiServers {
             seen.observe(on.lab());
         }
     });
-    eprintln!("the apply took {:?}", began.elapsed());
+    eprintln!("the apply took {:?}: {seen:?}", began.elapsed());
     on.at().plan_is_empty();
     seen
 }

@@ -4,4 +4,3 @@ pub(crate) mod agent_client;
 pub(crate) mod engines;
 pub(crate) mod identity;
 pub(crate) mod plugin_client;
-pub(crate) mod relabeled;

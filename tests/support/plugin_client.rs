@@ -58,12 +58,12 @@ pub(crate) fn example(name: &str) -> PathBuf {
 
 fn build_examples(profile: &OsStr) {
     // Without `CARGO`, the test and the examples were built elsewhere. `make test` builds the examples in a separate stage.
-    let Some(cargo) = env::var_os("CARGO") else { return };
-    if env::var_os("NEXTEST_PROFILE").is_some_and(|it| it == "ci") {
+    if env::var_os("CARGO").is_none() || env::var_os("NEXTEST_PROFILE").is_some_and(|it| it == "ci")
+    {
         return;
     }
     let profile = if profile == "debug" { OsStr::new("dev") } else { profile };
-    let mut build = std::process::Command::new(cargo);
+    let mut build = std::process::Command::new(harness::paths::script("cargo"));
     build.args(["build", "--quiet", "--examples", "--profile"]).arg(profile);
     // Cargo sets these variables for tests. The build script of ring watches them, so keeping them would rebuild nearly everything.
     for (name, _) in env::vars_os() {

@@ -91,7 +91,7 @@ fn lists_every_message() {
     let stale = stale.filter(|(is, was)| is != was).map(|(is, was)| format!("- {was}\n+ {is}"));
     assert!(
         page == stored,
-        "{FILE} is stale; `UPDATE=messages cargo test --lib lists_every_message` writes it:\n{}",
+        "{FILE} is stale; `UPDATE=messages scripts/cargo test --lib lists_every_message` writes it:\n{}",
         stale.take(1).collect::<String>()
     );
 }

@@ -7,10 +7,10 @@ use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
 use harness::engine::Engine;
-use harness::lab::program::run;
 use harness::local_control_plane::ControlPlaneEnv;
 use harness::paths;
 use harness::processes::{Running, until_within};
+use harness::release::Release;
 use harness::run::Run;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, GeneralSubtree, IsCa, KeyPair,
@@ -81,11 +81,10 @@ fn wait_for_expiry(on: &ControlPlaneEnv, at: SystemTime) {
 
 /// Runs the engine with the provider of the commit `4156378d`.
 fn run_released(on: &ControlPlaneEnv, arguments: &[&str]) -> Run {
-    let released = run(&paths::script("released-binaries"), &["4156378d", "agents"]).unwrap();
-    let released = PathBuf::from(released.trim());
-    on.overrides(&released);
+    let released = Release::build("4156378d");
+    on.overrides(released.provider());
     let mut command = on.command(arguments);
-    command.env("HA_AGENT_DIRECTORY", released.join("agents"));
+    command.env("HA_AGENT_DIRECTORY", released.agents());
     let done = on.output("the released provider", command);
     on.overrides(&paths::built());
     done

@@ -20,7 +20,7 @@ pub fn agent() -> PathBuf {
 /// Returns the agent next to the provider. It belongs to another package, so `cargo test` builds it only with `--workspace`.
 pub fn built() -> PathBuf {
     let agent = paths::built().join("ha-agent");
-    assert!(agent.exists(), "`cargo build --workspace --all-features --bins` builds the agent");
+    assert!(agent.exists(), "`scripts/stage build` builds the agent");
     agent
 }
 

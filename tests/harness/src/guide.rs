@@ -7,6 +7,10 @@ use std::process::Command;
 /// The public key that tests write to the file `recovery.pub` of the guides.
 pub const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
 
+/// The private key of [`RECIPIENT`].
+pub const IDENTITY: &str =
+    "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
+
 /// Returns the code blocks in this language between a heading, such as `## Limits`, and the next heading.
 #[track_caller]
 pub fn blocks<'a>(page: &'a str, heading: &str, language: &str) -> Vec<&'a str> {

@@ -191,7 +191,7 @@ fn example(name: &str) -> PathBuf {
     let directory = if name == "ha" { "." } else { "examples" };
     let path = paths::built().join(directory);
     let path = path.join(format!("terraform-provider-{name}"));
-    assert!(path.exists(), "{} is missing: run `cargo build --examples`", path.display());
+    assert!(path.exists(), "{} is missing: run `scripts/stage build`", path.display());
     path
 }
 

@@ -10,6 +10,7 @@ use harness::lab::availability::{Fault, Role, Trial};
 use harness::lab::nodes::pool;
 use harness::lab::stacked::Stacked;
 use harness::processes::until;
+use harness::release::Release;
 use serde_json::{Value, json};
 
 use super::{FAILOVER, FAULT, THREE, assert_carries_on};
@@ -51,7 +52,7 @@ fn keeps_kubelets_and_pods_connected() {
         pool(),
         json!({ "w1": { "address": on.lab().address(4) } })
     );
-    on.use_release("1ea2cf97");
+    on.use_release(&Release::build("1ea2cf97"));
     on.configure(&THREE, &[], &released);
     on.at().apply();
     on.install_pod_network();

@@ -21,6 +21,8 @@ use tokio::time::timeout;
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(1);
 /// The pause between two writes of one worker.
 const PAUSE: Duration = Duration::from_millis(10);
+/// The same, for a client that runs next to others for minutes.
+const LONG_PAUSE: Duration = Duration::from_millis(200);
 const CLIENTS: usize = 3;
 /// The prefix of all keys.
 const PREFIX: &str = "written/";
@@ -58,6 +60,15 @@ pub(crate) struct Lap {
 impl Client {
     /// Starts writing to the members on these hosts, with a new client certificate.
     pub(crate) fn start(on: &Cluster, hosts: &[usize]) -> Self {
+        Self::with_pause(on, hosts, PAUSE)
+    }
+
+    /// Like [`Self::start`], with a few writes a second.
+    pub(crate) fn start_slowly(on: &Cluster, hosts: &[usize]) -> Self {
+        Self::with_pause(on, hosts, LONG_PAUSE)
+    }
+
+    fn with_pause(on: &Cluster, hosts: &[usize], pause: Duration) -> Self {
         let credentials = credentials(on, hosts[0]);
         let addresses: Vec<_> =
             hosts.iter().map(|it| on.lab.address(*it).parse().unwrap()).collect();
@@ -72,6 +83,7 @@ impl Client {
         let worker = |number: usize| {
             let worker = Worker {
                 number,
+                pause,
                 credentials: credentials.clone(),
                 addresses: addresses.clone(),
                 shared: Arc::clone(&shared),
@@ -106,16 +118,26 @@ impl Client {
         }
     }
 
-    /// Stops the workers, asserts that no acknowledged write was lost and no read was stale, and returns the number of writes.
+    /// Reads with a certificate of the CA that this host has now. The workers must have been stopped.
+    pub(crate) fn trust_new_ca(&mut self, on: &Cluster, host: usize) {
+        self.credentials = credentials(on, host);
+    }
+
+    /// Asserts that no write that was acknowledged so far is lost, and that no read was stale. Returns the number of writes.
+    pub(crate) fn assert_complete(&self) -> usize {
+        let acknowledged = self.shared.lock().unwrap().acknowledged.clone();
+        let stored = runtime().block_on(read_all(&self.credentials, &self.addresses));
+        let lost: Vec<_> = acknowledged.iter().filter(|it| !stored.contains_key(*it)).collect();
+        assert!(lost.is_empty(), "{} acknowledged writes are lost: {lost:?}", lost.len());
+        let stale = self.shared.lock().unwrap().stale.clone();
+        assert!(stale.is_empty(), "stale reads: {stale:?}");
+        acknowledged.len()
+    }
+
+    /// Stops the workers, and then does the same as [`Self::assert_complete`].
     pub(crate) fn end(mut self) -> usize {
         self.stop();
-        let shared = self.shared.lock().unwrap();
-        let stored = runtime().block_on(read_all(&self.credentials, &self.addresses));
-        let lost: Vec<_> =
-            shared.acknowledged.iter().filter(|it| !stored.contains_key(*it)).collect();
-        assert!(lost.is_empty(), "{} acknowledged writes are lost: {lost:?}", lost.len());
-        assert!(shared.stale.is_empty(), "stale reads: {:?}", shared.stale);
-        shared.acknowledged.len()
+        self.assert_complete()
     }
 }
 
@@ -139,6 +161,7 @@ fn credentials(on: &Cluster, host: usize) -> Credentials {
 
 struct Worker {
     number: usize,
+    pause: Duration,
     credentials: Credentials,
     addresses: Vec<IpAddr>,
     shared: Arc<Mutex<Shared>>,
@@ -167,7 +190,7 @@ impl Worker {
             let Some(mut client) = timeout(WAIT_LIMIT, attempt).await.ok().flatten() else {
                 self.shared.lock().unwrap().unanswered += 1;
                 member += 1;
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(self.pause).await;
                 continue;
             };
             self.record_write(&key);
@@ -179,7 +202,7 @@ impl Worker {
                 self.shared.lock().unwrap().stale.push(key);
             }
             connection = Some(client);
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(self.pause).await;
         }
     }
 
@@ -214,7 +237,7 @@ async fn read_all(credentials: &Credentials, addresses: &[IpAddr]) -> BTreeMap<S
 }
 
 async fn open(credentials: &Credentials, address: IpAddr) -> Option<KvClient> {
-    let stream = TcpStream::connect((address, 2379)).await.ok()?;
+    let stream = timeout(WAIT_LIMIT, TcpStream::connect((address, 2379))).await.ok()?.ok()?;
     stream.set_nodelay(true).unwrap();
     let channel = Channel::open(stream, address, credentials).await.ok()?;
     let client = etcd_client::Client::from_channel(channel.into(), None).await.ok()?;

@@ -24,6 +24,7 @@ fn inject_faults(engine: Engine, chosen: fn(usize) -> bool) {
     let Some(on) = Cluster::new(engine, 4) else { return };
     let kills = Kills { chosen, limit: LIMIT, max_runs: 60 };
     let [_, now, next] = VERSIONS;
+    on.offer_etcd(&[now]);
     let (less, renamed) = ([("a", 0), ("b", 1), ("d", 3)], [("a", 0), ("d", 3), ("z", 1)]);
     let more = [&ABC[..], &less[2..]].concat();
     let operations = [

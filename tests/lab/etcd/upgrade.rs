@@ -13,6 +13,7 @@ use super::lifecycle::planned;
 fn upgrades_every_minor_with_opentofu() {
     let Some(on) = Cluster::new(Engine::Tofu, 3) else { return };
     let all = [0, 1, 2];
+    on.offer_etcd(&VERSIONS);
     let [first, second, third] = VERSIONS;
     on.spec(first, &ABC, UNPROTECTED);
     on.at.apply_until_clean();

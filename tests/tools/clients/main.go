@@ -1,7 +1,8 @@
 // Clients of a Kubernetes API on the real client-go. They measure what users see while a part of the control plane fails.
 //
-// Usage: clients [-server URL | -node NAME] KUBECONFIG. The program prints "ready" once all clients work. For each line on its standard
-// input, it prints the measurements since its previous answer as JSON.
+// Usage: clients [-server URL | -node NAME] KUBECONFIG. The program prints "ready" once all clients work, and exits if they do not.
+// For an empty line on its standard input, it prints the measurements since the previous one as JSON. For the line "await", it prints
+// an empty line once every client has made progress again, or after a minute.
 package main
 
 import (
@@ -33,6 +34,7 @@ const (
 	informers     = 6
 	writeInterval = time.Second / 3
 	writeLimit    = 10 * time.Second
+	startLimit    = 5 * time.Minute
 	// The probes of the controllers repeat a request after this time, so that they measure the controller and not their own request.
 	probeLimit = time.Second
 	probePause = 100 * time.Millisecond
@@ -76,11 +78,16 @@ func main() {
 		go probeControllerManager(connect(config), meter.track("controller_manager"))
 		go probeScheduler(connect(config), meter.track("scheduler"))
 	}
-	meter.awaitProgress()
+	if !meter.awaitProgress(startLimit) {
+		log.Fatalf("not all clients work: %+v", meter.lap())
+	}
 	meter.lap()
 	fmt.Println("ready")
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		if err := json.NewEncoder(os.Stdout).Encode(meter.lap()); err != nil {
+		if lines.Text() == "await" {
+			meter.awaitProgress(time.Minute)
+			fmt.Println()
+		} else if err := json.NewEncoder(os.Stdout).Encode(meter.lap()); err != nil {
 			log.Fatal(err)
 		}
 	}

@@ -86,18 +86,26 @@ func (m *meter) countLost(writes int) {
 	m.lost += writes
 }
 
-// awaitProgress returns once every client has made progress.
-func (m *meter) awaitProgress() {
-	poll(func() bool {
-		m.mutex.Lock()
-		defer m.mutex.Unlock()
-		for _, it := range m.clients {
-			if it.lastProgress.IsZero() {
-				return false
-			}
+// awaitProgress waits until every client has made progress twice, because the first time may end a request from before the call.
+// It returns false if that takes longer than the limit.
+func (m *meter) awaitProgress(limit time.Duration) bool {
+	deadline := time.Now().Add(limit)
+	for range 2 {
+		began := time.Now()
+		poll(func() bool { return m.allProgressedSince(began) || time.Now().After(deadline) })
+	}
+	return time.Now().Before(deadline)
+}
+
+func (m *meter) allProgressedSince(moment time.Time) bool {
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
+	for _, it := range m.clients {
+		if it.lastProgress.Before(moment) {
+			return false
 		}
-		return true
-	})
+	}
+	return true
 }
 
 // lap ends the current lap, and returns it once its writes have ended. The next lap begins only then.

@@ -88,6 +88,12 @@ impl Clients {
         serde_json::from_str(&self.line()).unwrap()
     }
 
+    /// Waits until every client has made progress again, so that the lap has the whole of each pause. Gives up after a minute.
+    pub fn await_progress(&mut self) {
+        writeln!(self.process.stdin.as_mut().unwrap(), "await").unwrap();
+        self.line();
+    }
+
     /// Stops the clients, which closes their connections.
     pub fn stop(&mut self) {
         // The process may have exited already.

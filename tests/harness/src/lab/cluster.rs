@@ -1,9 +1,10 @@
 //! An etcd cluster on the hosts of a lab: its configuration, and checks from outside.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
+use std::io::Write as _;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
@@ -11,6 +12,7 @@ use serde_json::Value;
 
 use crate::engine::Engine;
 use crate::lab::Lab;
+use crate::lab::program::run;
 use crate::paths;
 use crate::workspace::Workspace;
 
@@ -18,6 +20,8 @@ use crate::workspace::Workspace;
 pub const VERSIONS: [&str; 3] = ["3.5.35", "3.6.16", "3.7.4"];
 /// The version that most tests run.
 pub const VERSION: &str = VERSIONS[2];
+/// The patch release before [`VERSION`].
+pub const OLDER_PATCH: &str = "3.7.3";
 /// The usual three members, on the first three hosts.
 pub const ABC: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
 /// The argument that allows a destroy.
@@ -56,8 +60,8 @@ impl Cluster {
     /// Creates the workspace for a lab. `key` is the argument of the provider's `ssh` object that selects the SSH key.
     pub fn on(lab: Lab, engine: Engine, user: &str, key: &str) -> Self {
         let artifacts = lab.directory().join("artifacts");
-        let programs = programs();
-        offer(&artifacts, &programs);
+        fs::create_dir(&artifacts).unwrap();
+        let programs = offer(&artifacts, VERSION);
         let block = format!(
             "terraform {{\n  required_providers {{\n    ha = {{ source = \"terraform-ha/ha\" }}\n  }}\n}}\n\
              provider \"ha\" {{\n  ssh = {{\n    user = \"{user}\"\n    {key}\n    known_hosts_file = \"{}\"\n    \
@@ -74,13 +78,19 @@ impl Cluster {
             at.environment.push(("TF_LOG_PROVIDER".to_owned(), "INFO".into()));
             at.environment.push(("TF_LOG_PATH".to_owned(), PathBuf::from(directory).join(test)));
         }
-        let programs = programs[VERSION].clone();
         Self { at, lab, programs }
     }
 
     /// Returns the directory from which binaries are uploaded.
     pub fn artifacts(&self) -> PathBuf {
         self.lab.directory().join("artifacts")
+    }
+
+    /// Adds versions of etcd to the artifacts, which have only [`VERSION`] at first.
+    pub fn offer_etcd(&self, versions: &[&str]) {
+        for version in versions.iter().filter(|it| **it != VERSION) {
+            offer(&self.artifacts(), version);
+        }
     }
 
     /// Configures a cluster of these members, given by key and host. `more` has further arguments of the resource.
@@ -187,26 +197,18 @@ pub fn written(key: &str, host: usize) -> Written<'_> {
     Written { key, host, of_host: "", of_member: "" }
 }
 
-/// Returns the directory with the binaries of each version. `scripts/stage lab` has built them.
-fn programs() -> BTreeMap<&'static str, PathBuf> {
-    let script = &paths::script("lab-binaries");
-    let found = crate::lab::program::run(script, &[&["etcd"], &VERSIONS[..]].concat()).unwrap();
-    VERSIONS.into_iter().zip(found.lines().map(PathBuf::from)).collect()
-}
-
-/// Links the files of all versions into one directory, with a combined checksum file.
-fn offer(directory: &std::path::Path, programs: &BTreeMap<&str, PathBuf>) {
-    fs::create_dir(directory).unwrap();
-    let mut sums = Vec::new();
-    for home in programs.values() {
-        let text = fs::read_to_string(home.join("SHA256SUMS")).unwrap();
-        for line in text.lines() {
-            let (_, name) = line.split_once("  ").unwrap();
-            if home.join(name).exists() {
-                symlink(home.join(name), directory.join(name)).unwrap();
-                sums.push(line.to_owned());
-            }
+/// Links the archive of a version into `directory`, and adds it to the checksum file there. Returns the directory with its binaries.
+fn offer(directory: &Path, version: &str) -> PathBuf {
+    let home = run(&paths::script("lab-binaries"), &["etcd", version]).unwrap();
+    let home = PathBuf::from(home.trim());
+    let mut sums =
+        File::options().create(true).append(true).open(directory.join("SHA256SUMS")).unwrap();
+    for line in fs::read_to_string(home.join("SHA256SUMS")).unwrap().lines() {
+        let (_, name) = line.split_once("  ").unwrap();
+        if home.join(name).exists() {
+            symlink(home.join(name), directory.join(name)).unwrap();
+            writeln!(sums, "{line}").unwrap();
         }
     }
-    fs::write(directory.join("SHA256SUMS"), sums.join("\n") + "\n").unwrap();
+    home
 }

@@ -10,9 +10,9 @@ use crate::lab::availability::Topology;
 use crate::lab::cluster::VERSION as ETCD;
 use crate::lab::control_plane::VERSION;
 use crate::lab::endpoint::{EndpointEnv, METRICS_PORT};
-use crate::lab::program::run;
 use crate::paths;
 use crate::processes::until;
+use crate::release::Release;
 use crate::workspace::Workspace;
 
 /// The suite of the hosts: Debian 13.
@@ -33,7 +33,7 @@ const MODULE: &str = "modules/control-plane";
 pub struct Stacked {
     /// The lab, the workspace and the virtual IP.
     pub env: EndpointEnv,
-    module: PathBuf,
+    sources: PathBuf,
 }
 
 impl Stacked {
@@ -46,7 +46,7 @@ impl Stacked {
     /// Creates the workspace for the hosts of a lab.
     pub fn on(lab: Lab, engine: Engine) -> Self {
         let env = EndpointEnv::on(lab, engine);
-        let stacked = Self { env, module: paths::repository().join(MODULE) };
+        let stacked = Self { env, sources: paths::repository().to_owned() };
         stacked.configure_ssh("");
         stacked
     }
@@ -90,27 +90,21 @@ provider "ha" {{
         ));
     }
 
-    /// Switches to the provider, the agent and the module of a released commit. Call it before [`Self::configure`].
-    pub fn use_release(&mut self, commit: &str) {
-        let built = run(&paths::script("released-binaries"), &[commit, "agents"]).unwrap();
-        let built = Path::new(built.trim());
-        self.use_provider(built, built.join("agents"));
-
-        let at = self.at();
-        let sources = at.path("released");
-        fs::create_dir(&sources).unwrap();
-        let [repository, archive, into] =
-            [paths::repository().to_owned(), at.path("module.tar"), sources.clone()]
-                .map(|it| it.display().to_string());
-        run("git", &["-C", &repository, "archive", "-o", &archive, commit, MODULE]).unwrap();
-        run("tar", &["-xf", &archive, "-C", &into]).unwrap();
-        self.module = sources.join(MODULE);
+    /// Switches to the provider, the agent and the module of a release. Call it before [`Self::configure`].
+    pub fn use_release(&mut self, release: &Release) {
+        self.use_provider(release.provider(), release.agents());
+        self.sources = release.sources();
     }
 
     /// Undoes [`Self::use_release`].
     pub fn use_current(&mut self) {
         self.use_provider(&paths::built(), std::env::var_os("HA_AGENT_DIRECTORY").unwrap().into());
-        self.module = paths::repository().join(MODULE);
+        paths::repository().clone_into(&mut self.sources);
+    }
+
+    /// Returns the directory with the README and the modules that belong to the provider in use.
+    pub fn sources(&self) -> &Path {
+        &self.sources
     }
 
     fn use_provider(&mut self, directory: &Path, agents: PathBuf) {
@@ -170,7 +164,7 @@ resource "ha_kubeconfig_file" "admin" {{
   path          = "{}"
 }}
 "#,
-            self.module.display(),
+            self.sources.join(MODULE).display(),
             self.at().path("kubeconfig").display()
         ));
         self.at().run(&["init"]).succeeds();

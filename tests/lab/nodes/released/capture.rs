@@ -1,17 +1,16 @@
 //! The capture of the state and the host files that the released provider has written.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use harness::paths;
 use serde_json::Value;
 
-use super::{DIRECTORY, HOSTS, NodesEnv};
+use super::{HOSTS, NodesEnv};
 
 const MAINTENANCE_NOTE: &str = "var/lib/ha-agent/records/maintenance-host.notes";
 /// Prefixes of the paths that are captured.
-const CAPTURED: [&str; 11] = [
+const CAPTURED: [&str; 12] = [
     "/etc/balancer-",
     "/etc/etcd-",
     "/etc/kubelet/",
@@ -23,6 +22,7 @@ const CAPTURED: [&str; 11] = [
     "/var/lib/etcd/store/member/ha-",
     "/var/lib/ha/",
     "/var/lib/ha-agent/",
+    "/var/lib/kube-etcd-proxy-",
 ];
 /// Parts of paths that are left out: files of the lab itself, lock files, snapshots and the credentials of kubelets.
 const SKIPPED: [&str; 5] = ["/lab", ".lock", ".db", "/bootstrap.conf", "/kubelet.conf"];
@@ -31,23 +31,26 @@ const LARGEST: usize = 16 << 10;
 const JOURNAL_ENTRIES: usize = 20;
 
 /// A writer of fixtures.
-pub(super) struct Capture<'a>(&'a NodesEnv<'a>);
+pub(super) struct Capture<'a> {
+    cluster: &'a NodesEnv<'a>,
+    fixtures: &'a Path,
+}
 
 impl<'a> Capture<'a> {
     /// Returns `None` unless `UPDATE=released` is set.
-    pub(super) fn if_requested(cluster: &'a NodesEnv<'a>) -> Option<Self> {
-        env::var("UPDATE").is_ok_and(|it| it == "released").then_some(Self(cluster))
+    pub(super) fn if_requested(cluster: &'a NodesEnv<'a>, fixtures: &'a Path) -> Option<Self> {
+        env::var("UPDATE").is_ok_and(|it| it == "released").then_some(Self { cluster, fixtures })
     }
 
     /// Applies, and saves the notes that the first host has only during its maintenance.
     pub(super) fn apply(&self) {
-        let (example, note) = (&self.0.example, self.root(0).join(MAINTENANCE_NOTE));
+        let (example, note) = (&self.cluster.example, self.root(0).join(MAINTENANCE_NOTE));
         thread::scope(|scope| {
             let apply = scope.spawn(|| drop(example.apply_until_clean()));
             while !apply.is_finished() {
                 let text = fs::read_to_string(&note).unwrap_or_default();
                 for phase in ["Begun", "Ran"].iter().filter(|it| text.contains(**it)) {
-                    write(&format!("maintenance/{phase}"), text.as_bytes());
+                    self.write(&format!("maintenance/{phase}"), text.as_bytes());
                 }
                 thread::sleep(Duration::from_millis(200));
             }
@@ -56,20 +59,25 @@ impl<'a> Capture<'a> {
 
     /// Saves the state, the Node objects and the files of the hosts.
     pub(super) fn save(&self) {
-        let (cluster, at) = (self.0, &self.0.on.control_plane.on.at);
-        write("state.json", &fs::read(at.path("terraform.tfstate")).unwrap());
-        write("nodes.json", cluster.kubectl("get --raw /api/v1/nodes").as_bytes());
-        let _ = fs::remove_dir_all(fixture("hosts"));
+        let (cluster, at) = (self.cluster, &self.cluster.on.control_plane.on.at);
+        self.write("state.json", &fs::read(at.path("terraform.tfstate")).unwrap());
+        self.write("nodes.json", cluster.kubectl("get --raw /api/v1/nodes").as_bytes());
+        let _ = fs::remove_dir_all(self.fixtures.join("hosts"));
         for (name, host) in HOSTS {
             self.save_host(name, host);
         }
         let unit = cluster.on.lab().ssh(0, "cat /run/systemd/system/ha-maintenance.service");
-        write("maintenance/ha-maintenance.service", unit.as_bytes());
+        self.write("maintenance/ha-maintenance.service", unit.as_bytes());
+        // Only later releases have a monitor. Its report is in memory, and so is not among the files of the host.
+        let report = cluster.on.lab().ssh(0, "cat /run/*/monitor.json 2>/dev/null || true");
+        if !report.is_empty() {
+            self.write("monitor.json", report.as_bytes());
+        }
         self.save_pool_with_drift();
     }
 
     fn save_host(&self, name: &str, host: usize) {
-        let files = self.0.on.lab().hosts[host].own_files();
+        let files = self.cluster.on.lab().hosts[host].own_files();
         for path in files.iter().filter(|path| CAPTURED.iter().any(|it| path.starts_with(it))) {
             let file = self.root(host).join(&path[1..]);
             if file.is_symlink() || SKIPPED.iter().any(|it| path.contains(it)) {
@@ -83,14 +91,14 @@ impl<'a> Capture<'a> {
             // The pool marks each imported archive with an empty file.
             let is_needed = !content.is_empty() || path.starts_with("/etc/kubelet/images/");
             if is_needed && content.len() <= LARGEST {
-                write(&format!("hosts/{name}{path}"), &content);
+                self.write(&format!("hosts/{name}{path}"), &content);
             }
         }
     }
 
     /// Saves the pool as a refresh stores it while one node needs a start and the other a drain. Then repairs both nodes.
     fn save_pool_with_drift(&self) {
-        let (cluster, lab) = (self.0, self.0.on.lab());
+        let (cluster, lab) = (self.cluster, self.cluster.on.lab());
         let refreshed = cluster.on.control_plane.on.at.path("refreshed.tfstate");
         lab.ssh(0, "systemctl stop kubelet");
         lab.ssh(1, "echo >>/etc/kubelet/config.json");
@@ -102,20 +110,16 @@ impl<'a> Capture<'a> {
         let state: Value = fs::read_to_string(refreshed).unwrap().parse().unwrap();
         let resources = state["resources"].as_array().unwrap();
         let pool = resources.iter().find(|it| it["type"] == "ha_node_pool").unwrap();
-        write("pool-with-drift.json", format!("{:#}\n", pool["instances"][0]).as_bytes());
+        self.write("pool-with-drift.json", format!("{:#}\n", pool["instances"][0]).as_bytes());
     }
 
     fn root(&self, host: usize) -> PathBuf {
-        self.0.on.lab().hosts[host].root()
+        self.cluster.on.lab().hosts[host].root()
     }
-}
 
-fn fixture(path: &str) -> PathBuf {
-    paths::repository().join(DIRECTORY).join(path)
-}
-
-fn write(path: &str, content: &[u8]) {
-    let file = fixture(path);
-    fs::create_dir_all(file.parent().unwrap()).unwrap();
-    fs::write(file, content).unwrap();
+    fn write(&self, path: &str, content: &[u8]) {
+        let file = self.fixtures.join(path);
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(file, content).unwrap();
+    }
 }

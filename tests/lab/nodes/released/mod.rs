@@ -1,6 +1,6 @@
-//! A test that updates the provider for a cluster with a node pool that a released provider has built.
+//! Tests that update the provider for a cluster with a node pool that a released provider has built.
 //!
-//! With `UPDATE=released` the test also captures that cluster as fixtures: see `tests/fixtures/released/README.md`.
+//! With `UPDATE=released` a test also captures its cluster as fixtures: see `tests/fixtures/released/README.md`.
 
 mod capture;
 
@@ -11,19 +11,14 @@ use std::path::Path;
 
 use harness::bind::Bind;
 use harness::engine::Engine;
-use harness::lab::program::run;
 use harness::paths;
+use harness::release::Release;
 use serde_json::{Value, json};
 
 use self::capture::Capture;
 use super::{IMAGE, NodesEnv, hosts, images};
 use crate::examples::example;
 
-const COMMIT: &str = "4156378d";
-/// The configuration and the fixtures of that commit.
-const DIRECTORY: &str = "tests/fixtures/released/4156378d";
-/// The version of Kubernetes in that configuration.
-const VERSION: &str = "1.34.4";
 const HOSTS: [(&str, usize); 2] = [("a", 0), ("w1", 1)];
 /// The services that an update of the provider must not restart, with their hosts.
 const SERVICES: [(usize, &str); 8] = [
@@ -36,36 +31,78 @@ const SERVICES: [(usize, &str); 8] = [
     (1, "kubelet"),
     (1, "containerd"),
 ];
-/// Files of a node that today's provider renders differently, each with a word that only the corrected file has.
+/// Files of a node that the second release rendered differently, each with a word that only the corrected file has.
 const CORRECTIONS: [(&str, &str); 2] = [
     ("/etc/systemd/system/containerd.service", "nf_conntrack"),
     ("/etc/kubelet/config.json", "mergeDefaultEvictionSettings"),
 ];
 
+/// A release, and the versions in its configuration.
+struct Released {
+    commit: &'static str,
+    etcd: &'static str,
+    kubernetes: &'static str,
+    /// True if the release has written the [`CORRECTIONS`] already.
+    is_corrected: bool,
+}
+
 #[test]
 #[ignore = "needs a second build: run by `make soak`"]
-fn updates_provider_without_drain_or_restart() {
-    let released = run(&paths::script("released-binaries"), &[COMMIT, "agents"]).unwrap();
-    let released = Path::new(released.trim());
+fn updates_4156378d_without_drain_or_restart() {
+    updates(&Released {
+        commit: "4156378d",
+        etcd: "3.6.16",
+        kubernetes: "1.34.4",
+        is_corrected: false,
+    });
+}
+
+#[test]
+#[ignore = "needs a second build: run by `make soak`"]
+fn updates_1ea2cf97_without_drain_or_restart() {
+    updates(&Released {
+        commit: "1ea2cf97",
+        etcd: "3.7.4",
+        kubernetes: "1.37.3",
+        is_corrected: true,
+    });
+}
+
+#[test]
+#[ignore = "minutes: run by `make soak`"]
+fn updates_f6388b61_without_drain_or_restart() {
+    updates(&Released {
+        commit: "f6388b61",
+        etcd: "3.7.4",
+        kubernetes: "1.37.3",
+        is_corrected: true,
+    });
+}
+
+fn updates(released: &Released) {
     let (Some(mut on), Some(bind)) = (hosts(Engine::Terraform, 2), Bind::start()) else { return };
-    on.control_plane.offer(VERSION);
-    on.control_plane.offer_of("node", VERSION);
+    let release = Release::build(released.commit);
+    let directory = format!("tests/fixtures/released/{}", released.commit);
+    on.control_plane.on.offer_etcd(&[released.etcd]);
+    on.control_plane.offer(released.kubernetes);
+    on.control_plane.offer_of("node", released.kubernetes);
     let at = &mut on.control_plane.on.at;
     let (agents, archive) = (at.path("agents"), at.path("images.tar"));
     at.environment.push(("HA_AGENT_DIRECTORY".to_owned(), agents));
     // The state records this path, and fixtures must not name the cache of a developer.
-    symlink(images(VERSION), &archive).unwrap();
-    let mut env = NodesEnv { on: &on, example: example(&on, DIRECTORY, &HOSTS), pool: Value::Null };
+    symlink(images(released.kubernetes), &archive).unwrap();
+    let mut env =
+        NodesEnv { on: &on, example: example(&on, &directory, &HOSTS), pool: Value::Null };
     env.example.variables.insert("image_archive", archive.display().to_string());
     env.example.variables.insert("dns_server", bind.server.to_string());
     env.example.secret = Some(bind.secret.clone());
 
-    use_provider(&env, released, &released.join("agents"));
-    build_cluster(&mut env);
+    use_provider(&env, release.provider(), &release.agents());
+    build_cluster(&mut env, &paths::repository().join(&directory));
 
     let (processes_before, pods_before) = (processes(&env), pods(&env));
     let version = node_list_version(&env);
-    assert_corrected(&env, false);
+    assert_corrected(&env, released.is_corrected);
     let agents = std::env::var_os("HA_AGENT_DIRECTORY").unwrap();
     use_provider(&env, &paths::built(), Path::new(&agents));
     let update = env.example.apply_until_clean().text;
@@ -94,7 +131,7 @@ fn use_provider(env: &NodesEnv<'_>, provider: &Path, agents: &Path) {
 }
 
 /// Creates the cluster, rotates its keys, begins a rotation of its CAs, maintains its hosts and starts a sample application.
-fn build_cluster(env: &mut NodesEnv<'_>) {
+fn build_cluster(env: &mut NodesEnv<'_>, fixtures: &Path) {
     let flannel =
         paths::repository().join("examples/cluster/charts/flannel/templates/flannel.yaml");
     env.example.run_on_state("apply", &["-auto-approve"]).succeeds();
@@ -103,7 +140,7 @@ fn build_cluster(env: &mut NodesEnv<'_>) {
     env.kubectl("create secret generic early --from-literal=text=kept");
 
     env.example.variables.insert("generation", "2".to_owned());
-    let capture = Capture::if_requested(env);
+    let capture = Capture::if_requested(env, fixtures);
     match &capture {
         Some(capture) => capture.apply(),
         None => drop(env.example.apply_until_clean()),

@@ -6,8 +6,31 @@ use std::process::Command;
 
 use sha2::{Digest as _, Sha256};
 
+use crate::binaries::COMPONENTS;
+use crate::lab::control_plane::VERSION;
+
+/// The patch release that [`relabel_kubernetes`] makes the components report.
+pub const LATER_KUBERNETES: &str = "1.37.9";
+
+/// Replaces the components in the mirror `target`, and their checksums, by those in `sources` with the version [`LATER_KUBERNETES`].
+pub fn relabel_kubernetes(sources: &Path, target: &Path) {
+    for program in COMPONENTS {
+        let file = target.join(program);
+        relabel(
+            &sources.join(program),
+            &file,
+            &format!("v{VERSION}"),
+            &format!("v{LATER_KUBERNETES}"),
+        );
+        // The old checksum is a link into the cache.
+        let sum = target.join(format!("{program}.sha256"));
+        fs::remove_file(&sum).unwrap();
+        fs::write(sum, digest(&file)).unwrap();
+    }
+}
+
 /// Copies a binary, and replaces the version string `from` with `to`. Both must have the same length.
-pub(crate) fn relabel(source: &Path, target: &Path, from: &str, to: &str) {
+pub fn relabel(source: &Path, target: &Path, from: &str, to: &str) {
     assert_eq!(from.len(), to.len());
     let script = format!("s/{}/{to}/g", from.replace('.', "\\."));
     // A running binary cannot be overwritten, so it is removed first.
@@ -21,7 +44,7 @@ pub(crate) fn relabel(source: &Path, target: &Path, from: &str, to: &str) {
 
 /// Replaces the binaries of an installed version with those in `sources`, as an older agent that did not check versions could have
 /// installed them.
-pub(crate) fn mislabel(installed: &Path, sources: &Path, binaries: &[&str]) {
+pub fn mislabel(installed: &Path, sources: &Path, binaries: &[&str]) {
     let note = installed.join(".digests");
     let mut text = fs::read_to_string(&note).unwrap();
     for binary in binaries {
@@ -45,7 +68,8 @@ pub(crate) fn mislabel(installed: &Path, sources: &Path, binaries: &[&str]) {
     fs::remove_file(installed.join(".versions")).unwrap();
 }
 
-pub(crate) fn digest(path: &Path) -> String {
+/// Returns the SHA-256 of a file, in hexadecimal.
+pub fn digest(path: &Path) -> String {
     let digest = Sha256::digest(fs::read(path).unwrap());
     digest.iter().fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
 }

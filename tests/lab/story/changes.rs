@@ -1,0 +1,102 @@
+//! The chapters with planned changes.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use harness::binaries::{COMPONENTS, binaries};
+use harness::lab::cluster::VERSION as ETCD;
+use harness::lab::control_plane::VERSION;
+use harness::relabeled::{LATER_KUBERNETES, relabel_kubernetes};
+
+use super::{Story, readme};
+use crate::control_plane::assert_hardened;
+
+/// The units of etcd and Kubernetes.
+pub(super) const SERVICES: [&str; 4] =
+    ["etcd-prod", "kube-apiserver-prod", "kube-controller-manager-prod", "kube-scheduler-prod"];
+
+/// Applies the unchanged configuration with today's provider and module. Then moves on to today's README.
+pub(super) fn takes_over(story: &mut Story) {
+    let processes = |story: &Story| {
+        let mut all = story.processes(&story.hosts, &SERVICES);
+        all.extend(story.processes(&[0, 1], &["haproxy-prod", "keepalived-prod"]));
+        all
+    };
+    let before = processes(story);
+    story.on.use_current();
+    fs::remove_file(story.at().path("modules")).unwrap();
+    symlink(story.on.sources().join("modules"), story.at().path("modules")).unwrap();
+    story.at().run(&["init"]).succeeds();
+    let lap = story.carries_on(|story| drop(story.at().apply()));
+    assert_eq!(processes(story), before, "the update of the provider restarted a service");
+    assert_eq!(lap.failed, 0, "{lap:?}");
+    story.assert_whole();
+
+    let today = readme::configuration(&story.on);
+    if today != fs::read_to_string(story.at().path("main.tf")).unwrap() {
+        story.at().config(&today);
+        story.carries_on(|story| drop(story.at().apply()));
+        story.assert_whole();
+    }
+    story.until_status_passes().never_prints("advice");
+}
+
+/// Goes from three hosts to five.
+pub(super) fn grows(story: &mut Story) {
+    let last = story.hosts[2];
+    let hosts = [&story.hosts[..], &[last + 1, last + 2]].concat();
+    scale(story, hosts);
+    assert_hardened(&story.on.env.control_plane, last + 2);
+}
+
+/// Goes back to three hosts: `c`, which has been there from the beginning, and the newest host leave.
+pub(super) fn shrinks(story: &mut Story) {
+    let leaving = [2, story.hosts[4]];
+    let hosts = story.hosts.iter().copied().filter(|it| !leaving.contains(it)).collect();
+    scale(story, hosts);
+    for host in leaving {
+        story.assert_bare(host);
+    }
+}
+
+/// Applies another set of hosts, and asserts that nothing restarts on those that stay.
+fn scale(story: &mut Story, hosts: Vec<usize>) {
+    let staying: Vec<_> = hosts.iter().copied().filter(|it| story.hosts.contains(it)).collect();
+    let before = story.processes(&staying, &SERVICES);
+    story.set_hosts(hosts);
+    story.carries_on(|story| drop(story.at().apply()));
+    story.assert_whole();
+    assert_eq!(story.processes(&staying, &SERVICES), before, "a service was restarted");
+}
+
+/// Upgrades etcd and Kubernetes in one apply. The later Kubernetes is a stand-in: the same binaries with another version, because a
+/// second build takes minutes. `control_plane::upgrades` has real ones.
+pub(super) fn installs_patches(story: &mut Story) {
+    relabel_kubernetes(&binaries("kubernetes", VERSION).unwrap(), &story.cluster().artifacts());
+    story.set("etcd_version", &format!("{ETCD:?}"));
+    story.set("kubernetes_version", &format!("{LATER_KUBERNETES:?}"));
+    story.carries_on(|story| drop(story.at().apply()));
+    story.assert_whole();
+    for host in story.hosts.iter().copied() {
+        let member = story.cluster().etcdctl(host, &["endpoint", "status", "-w=json"]);
+        assert!(member.contains(&format!("\"version\":\"{ETCD}\"")), "{member}");
+        let server = story.kubectl_on(host, "get --raw /version").unwrap();
+        assert!(server.contains(&format!("\"v{LATER_KUBERNETES}\"")), "{server}");
+        for component in COMPONENTS {
+            let (_, command) = story.on.lab().process(host, component).unwrap();
+            assert!(command.contains(&format!("/{LATER_KUBERNETES}/")), "{command}");
+        }
+    }
+}
+
+/// Destroys the cluster.
+pub(super) fn destroys(story: &mut Story) {
+    story.clients.stop();
+    story.ledger.stop();
+    story.set("deletion_protection", "false");
+    story.at().apply();
+    story.at().destroy();
+    for host in &story.hosts {
+        story.assert_bare(*host);
+    }
+}

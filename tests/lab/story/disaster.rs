@@ -1,0 +1,100 @@
+//! The chapters that prepare for the loss of all hosts, and recover from it.
+
+use std::fs;
+use std::path::PathBuf;
+
+use formats::backup::Manifest;
+use harness::guide::IDENTITY;
+use harness::lab::clients::{Clients, Place};
+use harness::lab::control_plane::LIMIT;
+use harness::processes::until_within;
+use serde_json::Value;
+
+use super::Story;
+
+/// The copies of the snapshot and of the recovery bundle, in the working directory.
+const SAFE_PLACE: &str = "safe";
+
+/// A snapshot on a host.
+struct Snapshot {
+    directory: PathBuf,
+    manifest: Manifest,
+}
+
+/// Waits for a scheduled snapshot that has a Secret and the whole ledger, and copies it and the recovery bundle off the hosts. A
+/// snapshot of an apply would not test the sandbox of the backup's service.
+pub(super) fn takes_snapshot(story: &mut Story) {
+    story.on.kubectl("create secret generic cave --from-literal=word=Sesame").unwrap();
+    story.ledger.stop();
+    let status = story.cluster().etcdctl(story.hosts[0], &["get", "none", "-w=json"]);
+    let revision = status.parse::<Value>().unwrap()["header"]["revision"].as_u64().unwrap();
+
+    let every_minute = r#"schedule = "* * * * *", directory = "/srv/etcd""#;
+    story.set("backup", &format!("{{ {every_minute}, retention = {{ last = 24, daily = 7 }} }}"));
+    story.carries_on(|story| {
+        story.at().apply();
+        let Snapshot { directory, manifest } = until_within(LIMIT, "a scheduled snapshot", || {
+            let mut all = snapshots(story).into_iter();
+            all.find(|it| it.manifest.slot.is_some() && revision <= it.manifest.revision)
+        });
+        fs::create_dir(story.at().path(SAFE_PLACE)).unwrap();
+        for file in ["json", "db.zst"].map(|end| format!("{}.{end}", manifest.name)) {
+            fs::copy(directory.join(&file), story.at().path(SAFE_PLACE).join(&file)).unwrap();
+        }
+    });
+    story.on.lab().assert_confined(story.hosts[0], &["etcd-prod", "etcd-backup-prod_backup"]);
+
+    let bundle = story.at().run(&["output", "-json", "recovery_bundle"]).succeeds();
+    let bundle = bundle.prints("BEGIN AGE ENCRYPTED FILE").json();
+    fs::write(story.at().path(SAFE_PLACE).join("prod.age"), bundle.as_str().unwrap()).unwrap();
+}
+
+fn snapshots(story: &Story) -> Vec<Snapshot> {
+    let mut found = Vec::new();
+    for host in &story.hosts {
+        let directory = story.on.lab().hosts[*host].root().join("srv/etcd");
+        for entry in fs::read_dir(&directory).into_iter().flatten() {
+            let file = entry.unwrap().file_name().into_string().unwrap();
+            let Some(name) = file.strip_suffix(".json") else { continue };
+            let manifest = Manifest::parse(&fs::read(directory.join(&file)).unwrap(), name);
+            found.push(Snapshot { directory: directory.clone(), manifest: manifest.unwrap() });
+        }
+    }
+    found
+}
+
+/// Replaces all hosts by empty machines, and recovers the cluster from the copies.
+pub(super) fn recovers(story: &mut Story) {
+    story.clients.stop();
+    let old_kubeconfig = story.at().path("old-kubeconfig");
+    fs::copy(story.at().path("kubeconfig"), &old_kubeconfig).unwrap();
+    for host in &story.hosts {
+        story.on.lab().cut_power(*host);
+    }
+    for host in &story.hosts {
+        story.on.lab().rebuild(*host);
+    }
+
+    let mut copies =
+        fs::read_dir(story.at().path(SAFE_PLACE)).unwrap().map(|it| it.unwrap().path());
+    let snapshot = copies.find(|path| path.extension().is_some_and(|it| it == "zst")).unwrap();
+    story.set_hosts(story.hosts.clone());
+    story.set("restore", &format!("{{ generation = 1, file = \"{}\" }}", snapshot.display()));
+    story.set("recover_from", &format!("file(\"{SAFE_PLACE}/prod.age\")"));
+    let mut apply = story.at().command(&["apply", "-auto-approve"]);
+    apply.env("HA_RECOVERY_IDENTITY", IDENTITY);
+    story.at().output("apply", apply).succeeds();
+
+    story.ledger.trust_new_ca(&story.on.env.control_plane.on, story.hosts[0]);
+    story.assert_whole();
+    let read = "get secret cave -o go-template={{.data.word|base64decode}}";
+    for host in &story.hosts {
+        assert_eq!(story.kubectl_on(*host, read).unwrap(), "Sesame");
+    }
+    story.on.kubectl("create namespace shop").unwrap();
+    story.on.until_kubectl("get serviceaccounts -n shop -o name", |it| {
+        it.contains("serviceaccount/default")
+    });
+    // The clients start only if writes, watches and both controllers work with the credentials from before the disaster.
+    story.clients = Clients::start(&old_kubeconfig, &Place::Outside);
+}

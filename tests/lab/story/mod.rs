@@ -1,0 +1,255 @@
+//! The promises of the README, as one story on lab hosts. The last release creates the README's cluster, and today's provider takes it
+//! through failures, changes and a disaster, while real clients use it.
+//!
+//! `CHAPTER=grows` runs one chapter alone, after the chapter that it needs, on a cluster that today's provider creates. The time bounds
+//! only separate a working failover from a broken one; `availability` has the tight bounds.
+
+mod changes;
+mod disaster;
+mod failures;
+mod readme;
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::symlink;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::{Duration, Instant};
+use std::{env, fs};
+
+use harness::engine::Engine;
+use harness::guide::RECIPIENT;
+use harness::lab::Lab;
+use harness::lab::clients::{Clients, Lap, Place};
+use harness::lab::cluster::{Cluster, OLDER_PATCH};
+use harness::lab::stacked::Stacked;
+use harness::processes::poll;
+use harness::release::{self, Release};
+use harness::run::Run;
+use harness::workspace::Workspace;
+
+use crate::etcd::client::Client;
+use crate::health::status;
+
+/// The keys of the hosts in the configuration, in the order of their numbers in the lab.
+const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+
+/// The longest pause of a writer or a watch, in seconds. A failover takes 3 s. Without it, clients wait for 30 s or longer.
+const PAUSE: f64 = 20.0;
+
+/// The longest pause of a controller, in seconds. The lease of a lost leader takes 17 s to pass to another host.
+const CONTROLLER_PAUSE: f64 = 45.0;
+
+const TAKES_OVER: &str = "takes_over";
+
+const CHAPTERS: [Chapter; 10] = [
+    Chapter { name: TAKES_OVER, needs: None, run: changes::takes_over },
+    Chapter {
+        name: "survives_frozen_members",
+        needs: None,
+        run: failures::survives_frozen_members,
+    },
+    Chapter { name: "loses_power", needs: None, run: failures::loses_power },
+    Chapter { name: "replaces_host", needs: Some("loses_power"), run: failures::replaces_host },
+    Chapter { name: "grows", needs: None, run: changes::grows },
+    Chapter { name: "shrinks", needs: Some("grows"), run: changes::shrinks },
+    Chapter { name: "installs_patches", needs: None, run: changes::installs_patches },
+    Chapter { name: "takes_snapshot", needs: None, run: disaster::takes_snapshot },
+    Chapter { name: "recovers", needs: Some("takes_snapshot"), run: disaster::recovers },
+    Chapter { name: "destroys", needs: None, run: changes::destroys },
+];
+
+/// One event in the life of the cluster.
+struct Chapter {
+    name: &'static str,
+    /// The earlier chapter without which this one cannot run.
+    needs: Option<&'static str>,
+    run: fn(&mut Story),
+}
+
+/// The cluster and its clients, as the previous chapter has left them.
+struct Story {
+    /// The clients on client-go, which also verify each acknowledged write by the next.
+    clients: Clients,
+    /// A client of etcd that remembers every acknowledged write.
+    ledger: Client,
+    on: Stacked,
+    /// The lab's numbers of the hosts that are in the configuration.
+    hosts: Vec<usize>,
+    overrides: Overrides,
+}
+
+/// The arguments of the module that differ from the README, as HCL by their names.
+#[derive(Default)]
+struct Overrides(BTreeMap<&'static str, String>);
+
+impl Overrides {
+    fn set(&mut self, at: &Workspace, argument: &'static str, value: &str) {
+        self.0.insert(argument, value.to_owned());
+        let lines: Vec<_> =
+            self.0.iter().map(|(name, value)| format!("{name} = {value}")).collect();
+        let module = format!("module \"control_plane\" {{\n{}\n}}\n", lines.join("\n"));
+        fs::write(at.path("override.tf"), module).unwrap();
+    }
+}
+
+#[test]
+fn keeps_promises_of_readme() {
+    tell(Engine::Terraform);
+}
+
+#[test]
+#[ignore = "minutes: run by `make soak`"]
+fn keeps_promises_of_readme_with_tofu() {
+    tell(Engine::Tofu);
+}
+
+fn tell(engine: Engine) {
+    let chapters = selected();
+    let Some(lab) = Lab::with_packages(NAMES.len()) else { return };
+    let on = Stacked::on(lab, engine);
+    let creator = (chapters[0].name == TAKES_OVER).then(|| Release::build(release::last()));
+    let mut story = chapter("creates", || Story::create(on, creator.as_ref()));
+    for Chapter { name, run, .. } in chapters {
+        chapter(name, || run(&mut story));
+    }
+}
+
+/// Returns the chapter that `CHAPTER` names and the one that it needs, or all chapters.
+fn selected() -> Vec<&'static Chapter> {
+    let Ok(name) = env::var("CHAPTER") else { return CHAPTERS.iter().collect() };
+    let Some(wanted) = CHAPTERS.iter().find(|it| it.name == name) else {
+        panic!("there is no chapter {name}; the chapters are {:?}", CHAPTERS.map(|it| it.name))
+    };
+    CHAPTERS.iter().filter(|it| it.name == name || Some(it.name) == wanted.needs).collect()
+}
+
+/// Runs a part of the story, and names it if it fails.
+fn chapter<T>(name: &str, run: impl FnOnce() -> T) -> T {
+    let began = Instant::now();
+    let Ok(result) = catch_unwind(AssertUnwindSafe(run)) else {
+        let alone = if name == "creates" { TAKES_OVER } else { name };
+        panic!("the chapter {name} failed; to run it alone: CHAPTER={alone} scripts/stage story")
+    };
+    eprintln!("the chapter {name} passed in {:.0?}", began.elapsed());
+    result
+}
+
+impl Story {
+    /// Applies the README's configuration with a release, or with today's provider, and starts the clients.
+    fn create(mut on: Stacked, release: Option<&Release>) -> Self {
+        if let Some(release) = release {
+            on.use_release(release);
+        }
+        let (at, sources) = (on.at(), on.sources());
+        symlink(sources.join("modules"), at.path("modules")).unwrap();
+        fs::write(at.path("recovery.pub"), format!("{RECIPIENT}\n")).unwrap();
+        let admin = r#"resource "ha_kubeconfig_file" "admin" {
+          control_plane = module.control_plane.control_plane
+          path          = abspath("kubeconfig")
+        }"#;
+        fs::write(at.path("admin.tf"), admin).unwrap();
+        at.config(&readme::configuration(&on));
+
+        // etcd begins one patch release below the README's, so that a real one can be installed later.
+        let cluster = &on.env.control_plane.on;
+        cluster.offer_etcd(&[OLDER_PATCH]);
+        let mut overrides = Overrides::default();
+        overrides.set(at, "etcd_version", &format!("{OLDER_PATCH:?}"));
+        at.run(&["init"]).succeeds();
+        at.apply_until_clean().never_prints("its keys have no backup");
+
+        let clients = Clients::start(&at.path("kubeconfig"), &Place::Outside);
+        let ledger = Client::start_slowly(cluster, &(0..NAMES.len()).collect::<Vec<_>>());
+        Self { clients, ledger, on, hosts: vec![0, 1, 2], overrides }
+    }
+
+    fn at(&self) -> &Workspace {
+        self.on.at()
+    }
+
+    fn cluster(&self) -> &Cluster {
+        &self.on.env.control_plane.on
+    }
+
+    /// Sets an argument of the module.
+    fn set(&mut self, argument: &'static str, value: &str) {
+        self.overrides.set(self.on.at(), argument, value);
+    }
+
+    /// Configures these hosts, with the SSH host keys that they have now.
+    fn set_hosts(&mut self, hosts: Vec<usize>) {
+        let entry = |host: &usize| {
+            let (address, key) = (self.on.lab().address(*host), self.cluster().host_key(*host));
+            format!("{} = {{ address = \"{address}\", {key} }}", NAMES[*host])
+        };
+        let entries: Vec<_> = hosts.iter().map(entry).collect();
+        self.set("hosts", &format!("{{ {} }}", entries.join(", ")));
+        self.hosts = hosts;
+    }
+
+    /// Runs `event`, and asserts that the clients carried on and lost no acknowledged write. Returns their measurements.
+    #[track_caller]
+    fn carries_on(&mut self, event: impl FnOnce(&Self)) -> Lap {
+        self.clients.lap();
+        event(self);
+        self.clients.await_progress();
+        let lap = self.clients.lap();
+        eprintln!("{lap:?}");
+        let pauses = &lap.pauses;
+        assert!(0 < lap.writes && lap.lost == 0, "{lap:?}");
+        assert!(pauses.writers.max(pauses.watches) < PAUSE, "{lap:?}");
+        assert!(pauses.controller_manager.max(pauses.scheduler) < CONTROLLER_PAUSE, "{lap:?}");
+        lap
+    }
+
+    /// Runs kubectl against the API server of one host.
+    fn kubectl_on(&self, host: usize, line: &str) -> Result<String, String> {
+        let address = self.on.lab().address(host);
+        self.on.kubectl(&format!("{line} --server=https://{address}:6443 --request-timeout=3s"))
+    }
+
+    /// Returns the process ID of each of these units on each of these hosts. All must be running.
+    fn processes(&self, hosts: &[usize], units: &[&str]) -> BTreeMap<String, String> {
+        let mut found = BTreeMap::new();
+        for host in hosts {
+            let command = format!("systemctl show --value -p MainPID {}", units.join(" "));
+            let ids = self.on.lab().ssh(*host, &command);
+            for (unit, id) in units.iter().zip(ids.split_whitespace()) {
+                assert_ne!(id, "0", "{unit} does not run on {}", NAMES[*host]);
+                found.insert(format!("{unit} on {}", NAMES[*host]), id.to_owned());
+            }
+        }
+        found
+    }
+
+    /// Asserts that exactly the configured hosts are voting members, that each has a ready API server, that etcd has every acknowledged
+    /// write, and that neither a plan nor `status` finds anything.
+    #[track_caller]
+    fn assert_whole(&self) {
+        self.at().plan_is_empty();
+        let voters: BTreeMap<_, _> =
+            self.hosts.iter().map(|it| (NAMES[*it].to_owned(), false)).collect();
+        assert_eq!(self.cluster().members(self.hosts[0]), voters);
+        for host in &self.hosts {
+            self.on.env.control_plane.until_ready(*host);
+        }
+        self.ledger.assert_complete();
+        let tolerated = self.hosts.len() / 2;
+        self.until_status_passes()
+            .prints("The API of prod answers")
+            .prints(&format!("etcd cluster prod: healthy, tolerates {tolerated} failed host"));
+    }
+
+    /// Returns the output of `status` once it passes. The load balancers need a few checks to notice an API server that is back.
+    #[track_caller]
+    fn until_status_passes(&self) -> Run {
+        poll(Duration::from_secs_f64(PAUSE), || status(self.at()), |it| it.code == Some(0))
+            .succeeds()
+    }
+
+    /// Asserts that a host has no unit of etcd or Kubernetes.
+    #[track_caller]
+    fn assert_bare(&self, host: usize) {
+        let units = "systemctl list-units --all --plain --no-legend 'etcd-*' 'kube-*'";
+        assert_eq!(self.on.lab().ssh(host, units), "", "{}", NAMES[host]);
+    }
+}
