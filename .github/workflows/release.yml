@@ -36,18 +36,9 @@ jobs:
     needs: check
     uses: ./.github/workflows/ci.yml
 
-  semver:
+  soak:
     needs: check
-    runs-on: ubuntu-24.04
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0
-          persist-credentials: false
-      - run: sudo apt-get update -qq && sudo apt-get install -qq -y protobuf-compiler libprotobuf-dev
-      - run: scripts/setup-rust
-      - run: scripts/check-semver
+    uses: ./.github/workflows/soak.yml
 
   build:
     needs: check
@@ -132,7 +123,7 @@ jobs:
           done
 
   publish:
-    needs: [ci, semver, smoke-test]
+    needs: [ci, soak, smoke-test]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
