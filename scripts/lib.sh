@@ -23,7 +23,7 @@ use_tools() {
     [[ -e $target/tools.env ]] || scripts/setup
     # shellcheck source=/dev/null
     source "$target/tools.env"
-    export HA_AGENT_DIRECTORY=${HA_AGENT_DIRECTORY:-$target/agents}
+    export HA_AGENT_DIRECTORY=$target/agents
 }
 
 # last_release: prints the commit of the last release.
