@@ -12,6 +12,8 @@ mod conflicts;
 pub(crate) mod fake;
 #[cfg(test)]
 mod fake_nginx;
+#[cfg(test)]
+mod fake_proxy;
 mod host_facts;
 mod layout;
 mod observation;
