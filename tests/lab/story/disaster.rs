@@ -55,8 +55,10 @@ fn snapshots(story: &Story) -> Vec<Snapshot> {
         let directory = story.on.lab().hosts[*host].root().join("srv/etcd");
         for entry in fs::read_dir(&directory).into_iter().flatten() {
             let file = entry.unwrap().file_name().into_string().unwrap();
-            let Some(name) = file.strip_suffix(".json") else { continue };
-            let manifest = Manifest::parse(&fs::read(directory.join(&file)).unwrap(), name);
+            // The data appears after its manifest, and completes the snapshot.
+            let Some(name) = file.strip_suffix(".db.zst") else { continue };
+            let text = fs::read(directory.join(format!("{name}.json"))).unwrap();
+            let manifest = Manifest::parse(&text, name);
             found.push(Snapshot { directory: directory.clone(), manifest: manifest.unwrap() });
         }
     }
