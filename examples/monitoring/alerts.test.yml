@@ -56,6 +56,22 @@ tests:
           - { labels: '{alertname="EtcdRestoreDrillFailed"}', value: 1 }
           - { labels: '{alertname="EtcdRestoreDrillOverdue"}', value: 1 }
 
+  # After 20 minutes, b applies entries without their writes, and c applies no entries at all.
+  - interval: 1m
+    input_series:
+      - { series: 'etcd_debugging_mvcc_current_revision{job="etcd",instance="a"}', values: 0+100x40 }
+      - { series: 'etcd_debugging_mvcc_current_revision{job="etcd",instance="b"}', values: 0+100x19 1900x20 }
+      - { series: 'etcd_debugging_mvcc_current_revision{job="etcd",instance="c"}', values: 0+100x19 1900x20 }
+      - { series: 'etcd_server_proposals_applied_total{job="etcd",instance="a"}', values: 0+110x40 }
+      - { series: 'etcd_server_proposals_applied_total{job="etcd",instance="b"}', values: 0+110x40 }
+      - { series: 'etcd_server_proposals_applied_total{job="etcd",instance="c"}', values: 0+110x19 2090x20 }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 19m, exp_samples: [] }
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 39m
+        exp_samples:
+          - { labels: '{alertname="EtcdMemberLags",instance="b"}', value: 1 }
+
   # The virtual IP moves from a to b after 10 minutes, and a takes it again after 20.
   - interval: 1m
     input_series:

@@ -49,6 +49,16 @@ groups:
           summary: "etcd on {{ $labels.instance }} has no leader. Start the other members, or restore from a survivor."
           runbook_url: https://github.com/terraform-ha/terraform-provider-ha/blob/main/docs/guides/outage.md#kubectl-does-not-answer
 
+      # A member that is merely slow is behind in the log as well. This one has applied what the others had two minutes ago, without
+      # reaching their revision of that time. The job must have the members of one cluster.
+      - alert: EtcdMemberLags
+        expr: etcd_debugging_mvcc_current_revision < on (job) group_left () max by (job) (etcd_debugging_mvcc_current_revision offset 2m) and etcd_server_proposals_applied_total >= on (job) group_left () max by (job) (etcd_server_proposals_applied_total offset 2m)
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "etcd on {{ $labels.instance }} has skipped writes, and serves stale data. Run `terraform apply`."
+          runbook_url: https://github.com/terraform-ha/terraform-provider-ha/blob/main/docs/guides/outage.md#writes-fail
+
       - alert: EtcdNearlyFull
         expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8
         for: 10m

@@ -19,6 +19,7 @@ use super::unresolved::{Named, Unknown, Unresolved};
 use crate::shared::health::REQUIRE_HEALTHY;
 use crate::shared::inventory::Inventory;
 use crate::shared::planned_restores::PlannedRestores;
+use crate::shared::protected_objects::ProtectedObjects;
 use crate::shared::recent_checks::RecentChecks;
 
 /// The resolved provider configuration. Each part can be unknown until apply, independently of the others.
@@ -36,6 +37,8 @@ pub struct Client {
     pub(crate) checks: RecentChecks,
     /// The restores that were planned so far.
     pub(crate) restores: PlannedRestores,
+    /// The refreshed objects that have `deletion_protection`.
+    pub(crate) protected: ProtectedObjects,
     dns: Result<Option<Rfc2136>, Unresolved>,
     recovery_identity: Result<Option<Secret<String>>, Unresolved>,
     connections: Connections,
@@ -65,6 +68,7 @@ impl Client {
             inventory: None,
             checks: RecentChecks::default(),
             restores: PlannedRestores::default(),
+            protected: ProtectedObjects::default(),
             artifacts: Artifacts::read(&settings.artifacts, environment, &mut reported),
             dns: Rfc2136::read(&settings.dns, environment, &mut reported),
             recovery_identity: reader.finish(&mut reported).map(|()| identity),

@@ -4,6 +4,7 @@ mod clients;
 mod consistency;
 mod defragmentation;
 mod degraded;
+pub(crate) mod doomed;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test has a clock of its own")]
 mod fault_injection;
@@ -28,7 +29,7 @@ pub(crate) mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use planner::etcd::{Cluster, Refusal, Settings};
+use planner::etcd::{Alarm, Cluster, Refusal, Settings};
 use planner::pki::transition::CaStatuses;
 use serde::{Deserialize, Serialize};
 
@@ -133,7 +134,7 @@ pub(crate) fn remember(
 ) {
     if let Some(cluster) = cluster {
         private.listed = Listed::found(cluster, observations, &keys(state));
-        private.consistency.update(cluster);
+        private.consistency.has_alarm = cluster.has_alarm(Alarm::Corrupt);
         private.downgrade = cluster.downgrade();
     }
     // What never was a member has lost no data.
@@ -142,7 +143,7 @@ pub(crate) fn remember(
     private.degraded = degraded::found(
         &private.degraded,
         observations,
-        (degraded::corrupt(cluster).as_ref(), damaged),
+        (&private.consistency.evidence.outvoted, damaged),
         is_member,
     );
     if !observations.is_empty() {

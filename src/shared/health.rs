@@ -55,7 +55,8 @@ pub(crate) fn report(
     let mut drift = Findings(drift);
     health.problems.retain(|it| {
         let is_explained = it.fault == Fault::RestartLoop && explained.contains(&it.host);
-        !is_explained && !unchecked.contains_key(&it.host)
+        // The refresh of etcd reports a member that lags as drift or as a dispute.
+        !is_explained && it.fault != Fault::Lags && !unchecked.contains_key(&it.host)
     });
     for (host, checked) in std::mem::take(&mut health.hosts) {
         // A missing record already says why the host has no services to check.

@@ -23,6 +23,7 @@ pub(crate) mod pem;
 pub(crate) mod placeholders;
 pub(crate) mod planned_restores;
 pub(crate) mod programs;
+pub(crate) mod protected_objects;
 pub(crate) mod recent_checks;
 pub(crate) mod recipient;
 pub(crate) mod recorded_config;

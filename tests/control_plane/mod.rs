@@ -23,3 +23,4 @@ mod rotations;
 mod sequences;
 mod upgrades;
 mod versions;
+mod way_back;

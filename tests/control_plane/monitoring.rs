@@ -104,7 +104,8 @@ pub(super) fn scrapes_every_component(on: &ControlPlaneEnv) {
 
     let expressions = ALERTS.lines().filter_map(|it| it.trim().strip_prefix("expr: "));
     let words = expressions.flat_map(|it| it.split([' ', '(', ')', '{', '[']));
-    let metrics = words.filter(|it| it.contains('_') && *it != "histogram_quantile");
+    let metrics =
+        words.filter(|it| it.contains('_') && !["histogram_quantile", "group_left"].contains(it));
     // This cluster has no backup. `tests/etcd/drills.rs` scrapes the metrics of one.
     let metrics = metrics.filter(|it| !it.starts_with("ha_etcd_backup_"));
     for query in

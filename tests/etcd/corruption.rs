@@ -15,21 +15,25 @@ const UNCHECKED: &str = "deletion_protection = false";
 const CHECKED: &str = "deletion_protection = false\n  extra_args = [\"--corrupt-check-time=1s\"]";
 
 /// Creates a cluster with one value. Returns its members, the leader first.
-fn create(on: &Local, more: &str) -> [&'static str; 3] {
+pub(crate) fn create(on: &Local, more: &str) -> [&'static str; 3] {
     on.spec(&ABC, more);
     on.apply();
     on.etcdctl("a", &["put", "fruit", "apple"]);
+    leader_first(on)
+}
+
+pub(crate) fn leader_first(on: &Local) -> [&'static str; 3] {
     let mut members = ABC;
     members.sort_by_cached_key(|it| !is_leader(on, it));
     members
 }
 
-fn change_fruit(on: &Local, node: &str) {
+pub(crate) fn change_fruit(on: &Local, node: &str) {
     let data = on.root(node).join("var/lib/etcd/prod/member/snap/db");
     until("the value is on its disk", || (0 < corrupt(&data, b"apple", b"grape")).then_some(()));
 }
 
-fn wait_for_alarm(on: &Local, node: &str) {
+pub(crate) fn wait_for_alarm(on: &Local, node: &str) {
     until("etcd notices it", || {
         on.etcdctl(node, &["alarm", "list"]).contains("CORRUPT").then_some(())
     });

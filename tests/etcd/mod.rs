@@ -5,8 +5,10 @@
 
 mod backups;
 mod clocks;
+mod comparison;
 mod corruption;
 mod defragmentation;
+mod destroyed_machines;
 mod drills;
 mod encrypted_snapshots;
 mod foreign_snapshots;

@@ -156,6 +156,7 @@ impl Local {
         .unwrap();
         let own = OwnedResource::new(etcd::KIND, "prod", ID, true, Map::new());
         let run_config = etcd::RunConfig {
+            evidence: planner::etcd::Evidence::default(),
             called: "etcd-prod".parse().unwrap(),
             desired: desired.clone(),
             certificates: CertificateSpec {

@@ -105,6 +105,8 @@ pub struct ControlPlane<'a> {
     data: Data,
     /// True if this run has re-encrypted all Secrets.
     has_rewritten: bool,
+    /// True if this run has taken the snapshot before a minor upgrade.
+    has_upgrade_snapshot: bool,
     /// The keys of the nodes that this run has given new settings.
     reconfigured: BTreeSet<String>,
     failed: BTreeMap<Name, Option<FailureCause>>,
@@ -130,6 +132,7 @@ impl<'a> ControlPlane<'a> {
             round: Round::default(),
             data: Data::Unknown,
             has_rewritten: false,
+            has_upgrade_snapshot: false,
             reconfigured: BTreeSet::new(),
             failed: BTreeMap::new(),
         }
@@ -207,6 +210,7 @@ impl<'a> ControlPlane<'a> {
             has_admins: self.round.has_admins,
             recovery: self.run_config.recovery.as_ref().map(|it| it.keys().clone()),
             cutover: None,
+            has_upgrade_snapshot: self.has_upgrade_snapshot,
             failed: self.failed.clone(),
         }
     }

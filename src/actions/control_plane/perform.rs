@@ -63,6 +63,7 @@ impl ControlPlane<'_> {
                 }
                 self.update_journal(&Self::keys(hosts), |_, it| it.minor = Some(*minor)).await
             }
+            Step::FollowRestore { hosts, minor } => self.follow_restore(hosts, *minor).await,
             Step::Confirm { hosts, .. } => {
                 let keys = Self::keys(hosts);
                 self.remove_credentials(&keys).await?;

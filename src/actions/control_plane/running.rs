@@ -42,6 +42,11 @@ pub(super) fn minor_in_unit(unit: &Definition) -> Option<u16> {
     Some(acting_minor(unit.program.rsplit('/').nth(1)?.parse().ok()?, &unit.arguments))
 }
 
+/// Returns the generation of etcd's data for which this unit was written.
+fn generation_in_unit(unit: &Definition) -> u64 {
+    unit.environment.get(GENERATION).and_then(|it| it.parse().ok()).unwrap_or_default()
+}
+
 impl HostReply<'_> {
     /// Returns the arguments of the API server's process. They are empty if it has none.
     pub(super) fn server_arguments(&self) -> &[String] {
@@ -56,10 +61,12 @@ impl HostReply<'_> {
         // A process that has only just been forked does not have its arguments yet.
         let arguments = self.server_arguments();
         let version = self.runs(server).filter(|_| socket(arguments).is_some());
+        let generation = self.run_config.desired.etcd.generation;
         Minors {
             recorded: self.host_state.minor,
             on_disk: unit.as_ref().and_then(minor_in_unit),
             running: version.map(|it| acting_minor(it, arguments)),
+            predates_restore: unit.is_some_and(|it| generation_in_unit(&it) < generation),
         }
     }
 
@@ -109,8 +116,7 @@ impl HostReply<'_> {
         if let Some(unit) = on_disk
             && self.host_state.restored(component) == Some(desired.etcd.generation)
         {
-            let generation = unit.environment.get(GENERATION).and_then(|it| it.parse().ok());
-            specs.extend(with_generation(desired, generation.unwrap_or_default()));
+            specs.extend(with_generation(desired, generation_in_unit(unit)));
         }
         if component != Component::ApiServer {
             return specs;

@@ -1,4 +1,4 @@
-//! The snapshot before a minor upgrade, and the questions that the plan of such an upgrade asks the API servers.
+//! The snapshot before a minor upgrade, the way back from it, and the questions that the plan of such an upgrade asks the API servers.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,13 @@ use clients::kubernetes::Api;
 use formats::backup::Upgrade;
 use host::HostError;
 use planner::control_plane::readiness::DEPRECATED_APIS;
+use planner::name::Name;
 use planner::node_pool::node::Node;
 
-use super::api_server::credentials;
+use super::api_server::{credentials, follow_older_data};
 use super::{Access, ControlPlane};
 use crate::actions::backup::take_before_upgrade;
-use crate::engine::{Fleet, chain};
+use crate::engine::{Fleet, chain, most_severe};
 
 /// The use of a cluster, as its API servers report it.
 #[derive(Debug, Default)]
@@ -64,6 +65,19 @@ impl ControlPlane<'_> {
         let taken =
             take_before_upgrade(self.etcd, self.run_config.etcd.name.as_str(), &upgrade).await;
         self.etcd.release().await;
+        self.has_upgrade_snapshot = taken.is_ok();
         taken
+    }
+
+    /// Does on these nodes what the restore of the data of Kubernetes 1.`minor` has done on those that it could reach.
+    pub(super) async fn follow_restore(
+        &mut self,
+        hosts: &[Name],
+        minor: u16,
+    ) -> Result<(), HostError> {
+        let (name, keys) = (self.run_config.desired.name.as_str(), Self::keys(hosts));
+        let done =
+            self.fleet.some(&keys, async |_, host| follow_older_data(&host, name, minor).await);
+        most_severe(done.await).map(drop)
     }
 }

@@ -7,13 +7,14 @@ use clients::etcd::AlarmType;
 use clients::etcd::Credentials;
 use host::messages::FactsRequest;
 use host::{Host, HostError};
-use planner::etcd::{ClusterName, quorum};
+use planner::etcd::{ClusterName, MemberId, quorum};
 use planner::health::Space;
 use planner::health::{Advisory, Expiring, Fault, Health, Problem};
 use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
 use super::KIND;
+use super::hashes::lagging;
 use super::members::{Answer, ask_through};
 use super::run_config::PEER;
 use super::status::alarms;
@@ -80,7 +81,9 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
     }
 
     let [unit, ..] = units(&access.name);
-    let mut reliable_voters = 0;
+    let all: Vec<_> = answers().map(|(_, answer)| answer).collect();
+    let lagging = timeout_at(by, lagging(&all)).await.unwrap_or_default();
+    let mut reliable_voters = 0_usize;
     for (key, member) in &members {
         health.problems.extend(member.problems.iter().cloned());
         let Some(answer) = &member.answer else { continue };
@@ -96,7 +99,11 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
         let reaches_voters = answers().all(|(peer, it)| {
             peer == key || !it.serves || member.peers.faults(|other, _| other == peer).is_empty()
         });
-        reliable_voters += usize::from(answer.members.is_some() && reaches_voters);
+        if lagging.contains(&MemberId(answer.id)) {
+            faults.push(Fault::Lags);
+        } else if answer.members.is_some() && reaches_voters {
+            reliable_voters += 1;
+        }
         if health.alarms.is_empty() {
             faults.extend(Fault::of_quota(answer.status.db_size, member.quota));
         }

@@ -3,24 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use clients::etcd::{Api, CallError, Health, health};
-use host::HostError;
+use clients::etcd::{Health, health};
 use planner::etcd::{
-    self, Cluster, HealthIssue, MemberHealth, Refusal, is_damaged, refuse_rebuild,
+    self, Alarm, Cluster, Evidence, HealthIssue, MemberHealth, Refusal, is_damaged, refuse_rebuild,
 };
 use tokio::time::timeout;
 
+use super::consistency::{MemberAnswers, ObservedHosts};
 use super::layout::HostLayout;
-use super::members::{Round, ask_through, cluster};
 use super::observation::HostObservation;
 use super::run_config::RunConfig;
-use crate::actions::etcd_client::{Access, credentials};
 use crate::engine::Fleet;
 
-/// Timeout for the member list and the alarms. A member without a quorum would take 7 s to fail the request itself.
-const LIMIT: Duration = Duration::from_secs(3);
-/// A plan waits this long for the hashes of a large database. The apply compares them again in any case.
-const HASH_LIMIT: Duration = Duration::from_secs(5);
+/// A refresh waits this long for the hashes of a large database. The apply compares them again in any case.
+const HASH_LIMIT: Duration = Duration::from_mins(1);
 
 /// Queries the health endpoint of each member. Returns the answers by fleet key, with `None` if the host or the member does not answer.
 pub async fn query_health(
@@ -42,65 +38,46 @@ pub fn is_full(health: &BTreeMap<String, Option<Health>>) -> bool {
     problems.into_iter().any(|it| it.contains("NOSPACE"))
 }
 
-/// Returns the member list and the alarms as a quorum knows them, without the status of each member, and the minor version to which a
-/// downgrade is in progress. The health endpoint reports none of these. Returns `None` if no voter answers in time.
-pub async fn query_cluster(fleet: &Fleet, access: &Access) -> Option<(Cluster, Option<u16>)> {
-    let credentials = credentials(fleet, access).await?;
-    let asked = fleet.first(async |key, host| {
-        let client = access.members[&key];
-        let stream = host.forward(&client.to_string()).await?;
-        let reported = async {
-            let api = Api::open(stream, client.ip(), &credentials).await?;
-            tokio::try_join!(api.members(), api.alarms(), api.status())
-        };
-        let reported = Box::pin(timeout(LIMIT, reported))
-            .await
-            .unwrap_or(Err(CallError::Late("list the members")));
-        reported.map_err(|error| {
-            let (host, source) = (host.name().clone(), Box::new(error));
-            HostError::Unreachable { host, source }
-        })
-    });
-    let (list, alarms, status) = asked.await.ok()?;
-    Some((cluster(&list, &alarms), super::members::storage(&status).downgrade))
-}
-
 /// The result of checking the members' data.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct DataCheck {
-    /// The cluster with the status and the hashes of its members. `None` if the data was not checked, or there is no quorum.
+    /// The cluster with the status of its members, and their hashes if they were compared. `None` if there is no quorum.
     pub cluster: Option<Cluster>,
+    /// The results of the comparisons so far.
+    pub evidence: Evidence,
     /// The members with damaged data. Each comes with the refusal that an apply would give instead of rebuilding it, if any.
     pub damaged: BTreeMap<String, Option<Refusal>>,
 }
 
-/// Compares the members' data if `is_suspect` is true or a member is damaged. Contacts no host otherwise.
+/// Compares the members' revisions, which is cheap. Compares all their data only if `is_suspect` is true, or there is a sign of a problem.
 pub async fn check_data(
-    fleet: &Fleet,
-    access: &Access,
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
+    hosts: ObservedHosts<'_>,
+    MemberAnswers(mut round): MemberAnswers,
     is_suspect: bool,
 ) -> DataCheck {
-    if !is_suspect && !observations.values().any(HostObservation::shows_damage) {
-        return DataCheck::default();
+    let mut evidence = hosts.run_config.evidence.clone();
+    if let Some(cluster) = round.cluster() {
+        evidence.update(&cluster);
+        let has_damage = hosts.observations.values().any(HostObservation::shows_damage);
+        if is_suspect
+            || has_damage
+            || cluster.has_alarm(Alarm::Corrupt)
+            || round.has_lagging_member().await
+        {
+            let _ = timeout(HASH_LIMIT, hosts.compare(&mut round, &mut evidence)).await;
+        }
     }
-    let credentials = credentials(fleet, access).await;
-    let credentials = credentials.as_ref();
-    let asked = fleet.observe(async |key, host| {
-        Ok(async { ask_through(&host, *access.members.get(&key)?, credentials?).await }.await)
-    });
-    let answers = asked.await.into_iter().filter_map(|(key, it)| Some((key, it.ok()??)));
-    let mut round = Round::of(answers.collect());
-    let _ = timeout(HASH_LIMIT, round.compare_hashes()).await;
     let cluster = round.cluster();
-    let damaged = observations
-        .iter()
-        .filter(|(key, it)| !round.has(key) && is_damaged(&it.facts, cluster.as_ref()));
-    let judge = |(key, it): (&String, &HostObservation)| {
-        Some((key.clone(), refuse_rebuild(&layouts.get(key)?.name, &it.facts, cluster.as_ref())))
-    };
-    DataCheck { damaged: damaged.filter_map(judge).collect(), cluster }
+    let mut damaged = BTreeMap::new();
+    for (key, HostObservation { facts, .. }) in hosts.observations {
+        if !round.has(key)
+            && is_damaged(facts, cluster.as_ref())
+            && let Some(layout) = hosts.layouts.get(key)
+        {
+            damaged.insert(key.clone(), refuse_rebuild(&layout.name, facts, cluster.as_ref()));
+        }
+    }
+    DataCheck { cluster, evidence, damaged }
 }
 
 /// Lists the health issues that an apply does not repair automatically.

@@ -1,19 +1,16 @@
 //! Queries to the etcd members, each through the agent on its own host.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use clients::etcd::{AlarmMember, AlarmType, Api, CallError, Credentials, Members, StatusResponse};
+use clients::etcd::{AlarmMember, Api, CallError, Credentials, Members, StatusResponse};
 use host::{Host, HostError, HostName};
-use planner::etcd::{
-    Alarm, Cluster, ClusterId, Hashes, Member, MemberId, PeerUrl, Status, Storage, Unit,
-};
+use planner::etcd::{Hashes, MemberId, Status, Storage};
 use tokio::time::timeout;
 
-use super::connections::{Connections, Serving};
-use super::hashes::Agreement;
-use super::progress::{Deadlines, Work};
+use super::connections::Serving;
+use super::progress::Work;
 use super::{EtcdCluster, is_alive};
 use crate::actions::signing::ClientKey;
 use crate::engine::chain;
@@ -28,25 +25,6 @@ const OBSERVATION_LIMIT: Duration = Duration::from_secs(3);
 /// Lifetime of the provider's client certificate. It is longer than any run.
 const LIFETIME: Duration = Duration::from_hours(24);
 
-/// The members' answers in the latest round of queries, and the timers that carry over from earlier rounds.
-#[derive(Debug, Default)]
-pub(super) struct Round {
-    /// The members that answered, by fleet key.
-    answers: BTreeMap<String, Answer>,
-    list: Option<Members>,
-    alarms: Vec<AlarmMember>,
-    deadlines: Deadlines,
-    connections: Connections,
-    /// The members that this run has removed. They are not queried, because a query could hang until their processes have exited.
-    pub(super) removed: BTreeSet<MemberId>,
-    /// Members, with their process IDs, for which the next observation does not wait for a leader election.
-    leaderless: BTreeMap<String, u32>,
-    /// The members that this run has started.
-    started: BTreeSet<String>,
-    hashes: Hashes,
-    agreement: Agreement,
-}
-
 /// The connection to a member that answered, and the state that the member reported.
 #[derive(Debug)]
 pub(super) struct Answer {
@@ -54,7 +32,7 @@ pub(super) struct Answer {
     pub(super) id: u64,
     pub(super) process: u32,
     pub(super) status: Status,
-    has_leader: bool,
+    pub(super) has_leader: bool,
     pub(super) serves: bool,
     pub(super) members: Option<Members>,
     pub(super) alarms: Vec<AlarmMember>,
@@ -196,7 +174,7 @@ pub(super) async fn ask_through(
     ask(Api::open(stream, address.ip(), credentials).await.ok()?, 0, false).await
 }
 
-pub(super) fn storage(reported: &StatusResponse) -> Storage {
+fn storage(reported: &StatusResponse) -> Storage {
     let minor = |version: &str| version.split('.').nth(1)?.parse().ok();
     let downgrade = reported.downgrade_info.as_ref().filter(|it| it.enabled);
     Storage {
@@ -242,96 +220,6 @@ pub(super) async fn ask(api: Api, process: u32, was_leaderless: bool) -> Option<
     Some(answer)
 }
 
-impl Round {
-    /// Creates a round of these answers alone, for a read.
-    pub(super) fn of(answers: BTreeMap<String, Answer>) -> Self {
-        let mut round = Self { answers, ..Self::default() };
-        round.conclude(BTreeMap::new());
-        round
-    }
-
-    /// Compares the data of the voters that serve, at the newest revision that all of them have.
-    pub(super) async fn compare_hashes(&mut self) {
-        let voters: Vec<_> = self.answers.values().filter(|it| it.members.is_some()).collect();
-        self.hashes = self.agreement.compare(&voters).await;
-    }
-
-    /// Returns the answers of the voters, with or without a quorum, by fleet key.
-    pub(super) fn voters(&self) -> impl Iterator<Item = (&String, &Answer)> {
-        // Only a learner serves without a member list.
-        self.answers.iter().filter(|(_, it)| it.members.is_some() || !it.serves)
-    }
-
-    fn conclude(&mut self, mut alive: BTreeMap<String, Work>) {
-        let listed = self.answers.values().find(|it| it.members.is_some());
-        self.list = listed.and_then(|it| it.members.clone());
-        self.alarms = listed.map(|it| it.alarms.clone()).unwrap_or_default();
-        alive.retain(|key, _| !self.answers.get(key).is_some_and(|it| it.serves));
-        self.deadlines.update(&alive);
-    }
-
-    /// Makes the next observation skip the wait for a leader on members that have none. Call it after a step that cannot restore the
-    /// quorum.
-    pub(super) fn expect_no_leader(&mut self) {
-        let leaderless = self.answers.iter().filter(|(_, it)| !it.has_leader && !it.serves);
-        self.leaderless = leaderless.map(|(key, it)| (key.clone(), it.process)).collect();
-    }
-
-    /// Records that the members on these hosts were just started, which restarts their timers for becoming ready.
-    pub(super) fn started(&mut self, keys: &BTreeSet<String>) {
-        self.deadlines.reset(keys);
-        self.started.extend(keys.iter().cloned());
-    }
-
-    /// Returns true if the member on this host answered in the latest round.
-    pub(super) fn has(&self, key: &str) -> bool {
-        self.answers.contains_key(key)
-    }
-
-    /// Classifies a unit that is not stopped. A member that was in a restart loop before this run counts as stuck at once.
-    pub(super) fn unit(&self, key: &str, is_looping: bool) -> Unit {
-        if self.answers.get(key).is_some_and(|it| it.serves) {
-            return Unit::Running;
-        }
-        let is_hopeless = is_looping && !self.has(key) && !self.started.contains(key);
-        if is_hopeless || self.deadlines.is_stuck(key) { Unit::Stuck } else { Unit::Starting }
-    }
-
-    pub(super) fn cluster(&self) -> Option<Cluster> {
-        let mut cluster = cluster(self.list.as_ref()?, &self.alarms);
-        for member in &mut cluster.members {
-            let answer = self.answers.values().find(|it| it.id == member.id.0 && it.serves);
-            member.status = answer.map(|it| it.status);
-        }
-        cluster.is_settled = self.connections.allow_change(&cluster);
-        cluster.hashes = self.hashes.clone();
-        Some(cluster)
-    }
-}
-
-/// Converts the member list and the alarms to the planner's [`Cluster`], without the status of each member.
-pub(super) fn cluster(list: &Members, alarms: &[AlarmMember]) -> Cluster {
-    let members = list.members.iter().map(|member| Member {
-        id: MemberId(member.id),
-        name: member.name.clone(),
-        peer_urls: member.peer_urls.iter().map(|it| PeerUrl::listed(it)).collect(),
-        is_learner: member.is_learner,
-        status: None,
-    });
-    let alarm = |it: &AlarmMember| match it.alarm() {
-        AlarmType::Nospace => Some((MemberId(it.member_id), Alarm::NoSpace)),
-        AlarmType::Corrupt => Some((MemberId(it.member_id), Alarm::Corrupt)),
-        AlarmType::None => None,
-    };
-    Cluster {
-        id: ClusterId(list.cluster),
-        members: members.collect(),
-        alarms: alarms.iter().filter_map(alarm).collect(),
-        is_settled: false,
-        hashes: Hashes::Unknown,
-    }
-}
-
 /// Returns a function that converts the error of an etcd request. `call` names the request: "read the etcd member list".
 ///
 /// A definite refusal becomes `Failed`. After any other error the request may have taken effect, so the error becomes `Interrupted`
@@ -357,7 +245,6 @@ pub(super) fn request_error(
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test lets time pass")]
 mod tests {
     use super::*;
 
@@ -373,28 +260,5 @@ mod tests {
         };
         check(tonic::Status::unknown("no space left on device"), true);
         check(tonic::Status::permission_denied("etcdserver: permission denied"), false);
-    }
-
-    /// systemd restarts the member after each crash, so observations see different process IDs.
-    #[tokio::test(start_paused = true)]
-    async fn detects_crash_loop() {
-        let mut round = Round::default();
-        let observe = |round: &mut Round, process: u32| {
-            round.conclude([("a".to_owned(), Work { process, ..Work::default() })].into());
-            round.unit("a", false)
-        };
-        for process in [10, 0, 11, 12, 0, 13] {
-            assert_eq!(observe(&mut round, process), Unit::Starting);
-            tokio::time::advance(Duration::from_secs(5)).await;
-        }
-        assert_eq!(observe(&mut round, 14), Unit::Stuck);
-        // The planner restarts the member, which resets its timer.
-        round.started(&BTreeSet::from(["a".to_owned()]));
-        assert_eq!(observe(&mut round, 15), Unit::Starting);
-        tokio::time::advance(Duration::from_secs(30)).await;
-        assert_eq!(observe(&mut round, 16), Unit::Stuck);
-        // Stopping the member also resets its timer.
-        round.conclude(BTreeMap::new());
-        assert_eq!(observe(&mut round, 17), Unit::Starting);
     }
 }

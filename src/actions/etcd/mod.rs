@@ -7,6 +7,7 @@ mod api_servers;
 mod certificates;
 mod check;
 mod connections;
+mod consistency;
 mod consumers;
 mod downgrade;
 mod drift;
@@ -18,6 +19,7 @@ mod hashes;
 mod health;
 mod host_state;
 mod initial;
+mod inspection;
 mod install;
 mod layout;
 mod learner;
@@ -30,6 +32,7 @@ mod raft_snapshot;
 mod removal;
 mod reply;
 mod restore;
+mod round;
 mod routes;
 mod run_config;
 mod shared_ca;
@@ -49,25 +52,25 @@ use host::HostError;
 use planner::Next;
 use planner::etcd::restore::unfinished_generation;
 use planner::etcd::{
-    ClusterId, Disk, Done, Former, Host, MemberId, Name, Observed, Refusal, Step, Unit, leave,
-    needs_hashes, next,
+    ClusterId, Disk, Done, Evidence, Former, Host, MemberId, Name, Observed, Refusal, Step, Unit,
+    leave, needs_hashes, next,
 };
 use planner::health::Unusable;
 
 pub use self::certificates::ca_statuses;
 pub(super) use self::check::{check, units};
+pub use self::consistency::{MemberAnswers, ObservedHosts, ask_members};
 use self::consumers::Connector;
 use self::consumers::RecordedClients;
 pub use self::consumers::{Consumer, check_clients, unreachable_clients};
 pub use self::drift::drift;
-pub use self::health::{
-    DataCheck, check_data, health_issues, is_full, query_cluster, query_health,
-};
+pub use self::health::{DataCheck, check_data, health_issues, is_full, query_health};
+pub use self::inspection::Inspection;
 pub use self::layout::HostLayout;
-use self::members::Round;
 pub use self::observation::HostObservation;
 pub use self::preflight::{network_needs, preflight};
-pub use self::restore::{ConnectFn, Restore, RestoreRequest, Source};
+pub use self::restore::{ConnectFn, PlannedSnapshot, Restore, RestoreRequest, Source};
+use self::round::Round;
 pub use self::run_config::{RunConfig, profiles};
 pub use self::status::{MemberReport, Report, Reported, status};
 pub use crate::actions::etcd_client::{Access, KIND, issue};
@@ -88,6 +91,8 @@ pub struct EtcdCluster<'a> {
     missing_disks: BTreeMap<String, Disk>,
     credentials: Option<Credentials>,
     round: Round,
+    /// The results of the comparisons of the members' data, from earlier runs and from this one.
+    evidence: Evidence,
     done: Done,
     /// The process of each member when this run last asked it to defragment.
     defragmenting: BTreeMap<MemberId, u32>,
@@ -106,6 +111,7 @@ impl<'a> EtcdCluster<'a> {
     ) -> Self {
         Self {
             fleet,
+            evidence: run_config.evidence.clone(),
             run_config,
             layouts,
             is_destroy,
@@ -150,6 +156,9 @@ impl<'a> EtcdCluster<'a> {
             {
                 self.observe_hosts().await;
             }
+        }
+        if let Some(cluster) = self.round.cluster() {
+            self.evidence.update(&cluster);
         }
         Ok(self.assemble())
     }
@@ -226,6 +235,7 @@ impl<'a> EtcdCluster<'a> {
                 .map(|(key, disk)| (self.layouts[key].name.clone(), disk.clone()))
                 .collect(),
             control_planes: Vec::new(),
+            evidence: self.evidence.clone(),
             done: self.done.clone(),
         }
     }
@@ -244,8 +254,8 @@ impl World for EtcdCluster<'_> {
     async fn observe(&mut self) -> Result<Observed, HostError> {
         let mut observed = self.observe_cluster().await?;
         if needs_hashes(&self.run_config.desired, &observed) {
-            self.round.compare_hashes().await;
-            observed.cluster = self.round.cluster();
+            self.compare_members().await;
+            observed = self.assemble();
         }
         Box::pin(self.observe_api_servers(&mut observed)).await;
         Ok(observed)

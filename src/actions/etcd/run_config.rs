@@ -7,7 +7,7 @@ use std::sync::Arc;
 use formats::etcd_proxy::SERVER_NAME;
 use formats::renewal;
 use host::{HostName, Hosts};
-use planner::etcd::{ClusterId, Desired, Settings};
+use planner::etcd::{ClusterId, Desired, Evidence, Settings};
 use planner::host::Placement;
 use planner::pki::{self, CertificateSpec, Profile, ProfileError, Usage};
 
@@ -40,6 +40,8 @@ pub struct RunConfig {
     pub clients_trust_new_ca: bool,
     /// The settings that each member was last seen running with, by fleet key.
     pub last: BTreeMap<String, Settings>,
+    /// The results of earlier comparisons of the members' data.
+    pub evidence: Evidence,
     /// The source of the etcd binaries.
     pub programs: Arc<Programs>,
     /// The pool of host connections, which also provides the agent binaries.

@@ -67,6 +67,7 @@ fn run_config() -> RunConfig {
         clients_trust_new_ca: false,
         generation: 0,
         last: BTreeMap::new(),
+        evidence: planner::etcd::Evidence::default(),
         hosts: Arc::new(Hosts::new("anna".to_owned(), None)),
         programs: Arc::new(Programs {
             source: Source::upstream(Project::Etcd),

@@ -3,21 +3,19 @@
 //! An API server is ready only while it and a serving etcd member trust each other's certificates. Snapshots contain the Kubernetes
 //! objects, and a restore brings them back.
 
+mod data;
 mod server;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::SystemTime;
 
-use formats::backup::{Manifest, Settings, stamp};
-use formats::consumers::Consumers;
-use sha256::{Sha256, hex};
-use testkit::hosts::FakeHost;
 use testkit::sequences::{Credential, Key};
 use tokio::io::DuplexStream;
 use tokio::time::Instant;
 
+use self::data::Snapshot;
+pub(crate) use self::data::member_objects;
 use self::server::{Server, is_trusted};
 use super::control_plane::fake as kubernetes;
 use super::etcd::fake as etcd;
@@ -38,15 +36,17 @@ pub(crate) struct Stack {
     /// The hosts of the members that no proxy can connect to.
     pub(crate) closed_to_proxies: BTreeSet<String>,
     /// The ID of the etcd cluster that stores the objects of `kubernetes`.
-    cluster: Option<u64>,
+    pub(crate) cluster: Option<u64>,
+    /// True if each member keeps its own copy of the objects, which may be outdated or wrong.
+    pub(crate) tracks_members: bool,
     /// The host that was just asked for a snapshot, and the path of its settings.
     requested_snapshot: Option<(String, String)>,
     /// The Unix time of the last snapshot. Snapshots are at least a second apart, because their names contain the time.
     last_snapshot: i64,
     /// The seconds by which the clock of the next snapshot is ahead.
     pub(crate) clock_ahead: i64,
-    /// The names of the snapshots in the order in which they were taken, each with its Secrets.
-    pub(crate) snapshots: Vec<(String, BTreeSet<String>)>,
+    /// The snapshots in the order in which they were taken.
+    pub(crate) snapshots: Vec<Snapshot>,
     /// The time of the last update, and the number of updates since the last change.
     updated: Option<(Instant, usize)>,
 }
@@ -83,7 +83,10 @@ impl SimulatedPrograms for Stack {
         self.kubernetes.cut_off = cut_off.cloned().collect();
         self.kubernetes.advance(hosts, now);
         if let Some((at, settings)) = self.requested_snapshot.take() {
-            self.take_snapshot(&hosts[&at], &settings);
+            self.take_snapshot(&at, &hosts[&at], &settings);
+        }
+        if self.tracks_members {
+            self.update_members(hosts);
         }
     }
 
@@ -151,35 +154,6 @@ impl Stack {
         }
     }
 
-    fn take_snapshot(&mut self, host: &FakeHost, settings: &str) {
-        let (settings, _) = Settings::parse(&host.file(settings).unwrap()).unwrap();
-        let now = time::OffsetDateTime::from(SystemTime::now()).unix_timestamp();
-        self.last_snapshot = now.max(self.last_snapshot + 1);
-        let consumers = host.record(&Consumers::record(&settings.cluster.name));
-        let consumers: Consumers =
-            consumers.map(|it| serde_json::from_slice(&it).unwrap()).unwrap_or_default();
-        let taken = self.last_snapshot + std::mem::take(&mut self.clock_ahead);
-        let content = serde_json::to_vec(&self.kubernetes.objects()).unwrap();
-        let manifest = Manifest {
-            name: settings.prefix() + &stamp(taken),
-            cluster: settings.cluster.name,
-            cluster_resource: settings.cluster.resource,
-            cluster_id: format!("{:x}", self.cluster.unwrap_or_default()),
-            backup: settings.name,
-            taken,
-            revision: 7 + u64::try_from(self.snapshots.len()).unwrap(),
-            sha256: hex(&Sha256::digest(&content)),
-            etcd_version: "3.6.16".to_owned(),
-            encryption_keys: consumers.encryption_keys(),
-            ..Manifest::empty()
-        };
-        let path = |file: String| format!("{}/{file}", settings.directory);
-        host.edit(&path(manifest.file()), &content);
-        self.snapshots.push((manifest.name.clone(), self.kubernetes.secret_names()));
-        let text = manifest.print().unwrap();
-        host.edit(&path(Manifest::file_name_of(&manifest.name)), text.as_bytes());
-    }
-
     /// Returns whether the API server of a host could open a new connection to one of its etcd endpoints.
     fn reaches_etcd(&self, hosts: &Hosts, at: &str) -> bool {
         let server = &self.api_servers[at];
@@ -222,6 +196,11 @@ impl Stack {
             (self.kubernetes.is_ready(at, Instant::now()), "it is not ready"),
         ];
         conditions.iter().find(|it| !it.0).map_or(Ok(()), |it| Err(it.1.to_owned()))
+    }
+
+    /// Returns true if an API server runs in this version.
+    pub(crate) fn runs_api_server(&self, version: &str) -> bool {
+        self.api_servers.values().any(|server| server.has_version(version))
     }
 
     /// Returns a token of the API server of a host. It is the public half of the key that would sign a real one.

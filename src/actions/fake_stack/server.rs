@@ -11,6 +11,8 @@ use testkit::sequences::{Credential, Key};
 
 pub(crate) struct Server {
     process: u32,
+    /// The path of the binary.
+    program: String,
     flags: BTreeMap<String, String>,
     /// The contents of the files that flags name, by flag.
     files: BTreeMap<String, Vec<u8>>,
@@ -31,13 +33,22 @@ impl Server {
         let (_, process, text) = host.processes().into_iter().find(|it| it.0 == unit)?;
         let environment = host.file(&service::environment_path(&unit)).unwrap_or_default();
         let [text, environment] = [text, environment].map(|it| String::from_utf8(it).unwrap());
-        let arguments = &service::parse(name, &text, &environment).unwrap().arguments;
-        let flags = arguments.iter().filter_map(|it| it.strip_prefix("--")?.split_once('='));
+        let unit = service::parse(name, &text, &environment).unwrap();
+        let flags = unit.arguments.iter().filter_map(|it| it.strip_prefix("--")?.split_once('='));
         let flags: BTreeMap<_, _> = flags.map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
         let files = flags.iter().filter_map(|(flag, it)| Some((flag.clone(), host.file(it)?)));
-        let server = Arc::new(Self { process, files: files.collect(), flags });
+        let server = Arc::new(Self {
+            process,
+            program: unit.program.clone(),
+            files: files.collect(),
+            flags,
+        });
         servers.insert(at.clone(), Arc::clone(&server));
         Some(server)
+    }
+
+    pub(crate) fn has_version(&self, version: &str) -> bool {
+        self.program.contains(version)
     }
 
     pub(super) fn flag(&self, name: &str) -> &str {

@@ -235,6 +235,7 @@ fn observed(
         data: if prior.is_some() { Data::Present } else { Data::Absent },
         leaders: prior.map(|_| Leaders { controller_manager: leader(), scheduler: leader() }),
         cutover: None,
+        has_upgrade_snapshot: false,
         has_admins: prior.map(|_| !private.common.findings.has(About::Binding)),
         recovery: may_recover.then(|| KeysId(String::new())),
         failed: BTreeMap::new(),

@@ -1,22 +1,36 @@
-//! The CORRUPT alarm and members that disagree, as a refresh or an apply has found them, for the next plan.
+//! The CORRUPT alarm and members that disagree, and the plan's refusals that follow from them.
 
-use planner::etcd::{Alarm, Cluster, Hashes, HealthIssue, Refusal};
+use std::time::Duration;
+
+use planner::etcd::{Evidence, HealthIssue, Refusal};
 use planner::health::Finding;
 use serde::{Deserialize, Serialize};
+use tfplugin::api::Planning;
 use tfplugin::diagnostics::Diagnostic;
+use tokio::time::timeout;
 
 use super::degraded::DegradedMember;
+use super::doomed::Doomed;
 use super::model::EtcdClusterModel;
-use super::{PrivateState, restore, spec};
+use super::{EtcdCluster, PrivateState, access, restore, spec};
+use crate::actions::etcd::Inspection;
+use crate::actions::is_former;
+use crate::provider::Client;
+use crate::shared::fleet::{RunInputs, fleet};
+use crate::shared::host_resource::{HostResource as _, InputsOf, OnHosts};
 
-/// The findings about the members' data that concern the whole cluster. `degraded` has the members that a majority has outvoted.
+/// The time for which a plan waits for the comparison of the members, which reads all of their data.
+pub(super) const COMPARISON_TIMEOUT: Duration = Duration::from_mins(5);
+
+/// The findings about the members' data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Consistency {
     /// True if the cluster has a CORRUPT alarm.
     pub(super) has_alarm: bool,
-    /// The members, grouped by their data, if the data differs and no majority agrees.
-    pub(super) dispute: Vec<Vec<String>>,
+    /// The results of the comparisons of the members' data.
+    #[serde(flatten)]
+    pub(super) evidence: Evidence,
 }
 
 impl Consistency {
@@ -24,16 +38,9 @@ impl Consistency {
         *self == Self::default()
     }
 
-    /// Records an observation. A dispute stays until the hashes have been compared again.
-    pub(super) fn update(&mut self, cluster: &Cluster) {
-        self.has_alarm = cluster.has_alarm(Alarm::Corrupt);
-        if cluster.hashes != Hashes::Unknown {
-            self.dispute = cluster.dispute().unwrap_or_default();
-        }
-    }
-
     pub(super) fn issue(&self) -> Option<HealthIssue> {
-        (!self.dispute.is_empty()).then(|| HealthIssue::Inconsistent(self.dispute.clone()))
+        let dispute = &self.evidence.dispute;
+        (!dispute.is_empty()).then(|| HealthIssue::Inconsistent(dispute.clone()))
     }
 }
 
@@ -43,7 +50,7 @@ fn has_corrupt_member(private: &PrivateState) -> bool {
 
 /// Returns true if a refresh must compare the members' data, even without an alarm.
 pub(super) fn is_suspect(private: &PrivateState) -> bool {
-    !private.consistency.dispute.is_empty() || has_corrupt_member(private)
+    private.consistency.evidence.is_suspect() || has_corrupt_member(private)
 }
 
 /// Returns the finding for an alarm that neither a corrupt member nor a dispute explains.
@@ -59,9 +66,51 @@ pub(super) fn refuse_change(
     planned: &EtcdClusterModel,
     private: &PrivateState,
 ) -> Option<Diagnostic> {
-    let dispute = &private.consistency.dispute;
+    let dispute = &private.consistency.evidence.dispute;
     let is_refused = !dispute.is_empty()
         && prior.members != planned.members
-        && restore::raises_generation(Some(prior), planned) != Some(true);
+        && !restore::settles_dispute(prior, planned);
     is_refused.then(|| spec::explain(&Refusal::Inconsistent(dispute.clone())))
+}
+
+/// Observes the hosts in `inputs` and their members.
+pub(super) async fn inspect<'a>(
+    client: &Client,
+    inputs: &'a InputsOf<EtcdCluster>,
+    (state, private): (&EtcdClusterModel, &PrivateState),
+) -> Inspection<'a> {
+    let RunInputs { run_config, layouts, targets, .. } = inputs;
+    let fleet = fleet(client, targets.clone(), &run_config.own);
+    let access = access(state, private, run_config, layouts);
+    Box::pin(Inspection::of(fleet, &access, run_config, layouts)).await
+}
+
+/// Refuses to destroy a machine that may have the only correct data. Without an alarm, no refresh notices that the members which remain
+/// are a corrupt leader and its copy.
+pub(super) async fn preview(
+    client: &Client,
+    change: &Planning<OnHosts<EtcdCluster>>,
+) -> Option<Diagnostic> {
+    let Planning { planned, private, .. } = change;
+    let prior = &change.prior.as_ref()?.state;
+    let doomed = Doomed::of(prior, planned, private);
+    if doomed.with_data.is_empty() || restore::settles_dispute(prior, planned) {
+        return None;
+    }
+    let mut inputs =
+        EtcdCluster::resolve(client, prior, None, private, &prior.id.or_default()).ok()?;
+    inputs.targets.retain(|key, _| !is_former(key) && !private.common.unreachable.contains(key));
+    let all = inputs.targets.clone();
+    let dispute = timeout(COMPARISON_TIMEOUT, async {
+        // The doomed machines are asked only if necessary, because the plan inside the apply would wait for them in vain.
+        inputs.targets.retain(|key, _| !doomed.gone.contains(key));
+        let has_copies = inspect(client, &inputs, (prior, private)).await.has_copies().await;
+        if !has_copies || doomed.are_destroyed(client, &all, &inputs.run_config).await {
+            return Vec::new();
+        }
+        inputs.targets = all;
+        inspect(client, &inputs, (prior, private)).await.compare().await.dispute
+    });
+    let dispute = dispute.await.ok().filter(|groups| !groups.is_empty())?;
+    Some(spec::explain(&Refusal::Inconsistent(dispute)))
 }

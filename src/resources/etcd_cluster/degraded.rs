@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use planner::etcd::{Cluster, Hashes, HealthIssue, MemberId, Name, are_replaceable};
+use planner::etcd::{HealthIssue, MemberId, Name, are_replaceable};
 use planner::health::Finding;
 use serde::{Deserialize, Serialize};
 
@@ -38,19 +38,15 @@ impl DegradedMember {
     }
 }
 
-/// Returns the degraded members. Unobserved hosts keep their entries from `before`. So do corrupt members if `corrupt` is
-/// `None`. Keys that `is_member` rejects are dropped.
+/// Returns the degraded members. Unobserved hosts keep their entries from `before`. Keys that `is_member` rejects are dropped.
 pub(super) fn found(
     before: &Found,
     observations: &BTreeMap<String, HostObservation>,
-    (corrupt, damaged): (Option<&BTreeSet<MemberId>>, &BTreeSet<String>),
+    (corrupt, damaged): (&BTreeSet<MemberId>, &BTreeSet<String>),
     is_member: impl Fn(&str) -> bool,
 ) -> Found {
     let degraded = |(key, observation): (&String, &HostObservation)| {
-        let is_corrupt = match corrupt {
-            Some(corrupt) => observation.member().is_some_and(|it| corrupt.contains(&it)),
-            None => before.get(key) == Some(&DegradedMember::Corrupt),
-        };
+        let is_corrupt = corrupt.iter().any(|member| observation.holds(*member));
         let degraded = match () {
             () if observation.is_blank() => DegradedMember::Blank,
             () if is_corrupt => DegradedMember::Corrupt,
@@ -63,12 +59,6 @@ pub(super) fn found(
     let unobserved = unobserved.map(|(key, degraded)| (key.clone(), *degraded));
     let now = observations.iter().filter_map(degraded);
     unobserved.chain(now).filter(|(key, _)| is_member(key)).collect()
-}
-
-/// Returns the ids of the members whose data differs from that of a majority. Returns `None` if the data was not compared.
-pub(super) fn corrupt(cluster: Option<&Cluster>) -> Option<BTreeSet<MemberId>> {
-    let cluster = cluster.filter(|it| it.hashes != Hashes::Unknown)?;
-    Some(cluster.members.iter().filter(|it| cluster.is_corrupt(it)).map(|it| it.id).collect())
 }
 
 /// Returns true if enough members have their data for an apply to replace all degraded members.

@@ -34,6 +34,7 @@ pub(super) fn refusal(
             .and_then(|it| it.memory)
             .filter(|_| facts.data.is_some());
     }
+    observed.evidence.dispute.clone_from(&private.consistency.evidence.dispute);
     mark_unreachable(&mut observed, (prior, planned), private);
     observed.cluster.take_if(|it| it.healthy() < quorum(it.voters()));
     let apply = |it: &mut Observed, step: &Step| predict(desired, it, step);

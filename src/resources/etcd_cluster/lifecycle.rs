@@ -126,9 +126,17 @@ impl HostResource for EtcdCluster {
     ) -> Diagnostics {
         let mut found = restore::preview(client, change).await;
         if !found.has_errors() {
+            found.extend(Box::pin(super::consistency::preview(client, change)).await);
+        }
+        if !found.has_errors() {
             found.extend(Box::pin(super::clients::preview(client, change)).await);
         }
         found
+    }
+
+    fn allows_repairs(private: &PrivateState) -> bool {
+        // A member that resumes may copy the data of a corrupt leader.
+        private.consistency.evidence.dispute.is_empty()
     }
 
     fn health_layer(client: &Client, state: &EtcdClusterModel) -> Option<Layer> {
@@ -196,6 +204,7 @@ impl HostResource for EtcdCluster {
             clients_trust_new_ca: wanted.clients_trust_new_ca.or_default(),
             generation: restore::last_generation(prior.or((!is_new).then_some(wanted))),
             last: last.collect(),
+            evidence: private.consistency.evidence.clone(),
             hosts: Arc::clone(&client.hosts),
             programs: Arc::new(programs(client, Project::Etcd)?),
             desired,

@@ -22,6 +22,9 @@ pub(super) fn private_state(
 ) -> PrivateState {
     private.common.host_key_pins.take(&run_result.locations, &run_result.shown);
     let cluster = run_result.observed.as_ref().and_then(|it| it.cluster.as_ref());
+    if let Some(observed) = &run_result.observed {
+        private.consistency.evidence = observed.evidence.clone();
+    }
     if let Some(state) = states.first() {
         remember(
             &mut private,

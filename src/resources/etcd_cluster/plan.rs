@@ -87,5 +87,8 @@ pub(super) fn plan(client: &Client, change: &mut Planning<OnHosts<EtcdCluster>>)
     cas.approve(&mut change.private.common.approved);
     let steps = step_text::describe(&step_plan.steps, prior, planned, &desired, &change.private);
     change.steps = adopted.into_iter().chain(steps).chain(cas.steps()).collect();
+    if !change.private.consistency.evidence.dispute.is_empty() {
+        change.steps = vec!["stop before any change: the members have different data".to_owned()];
+    }
     found
 }

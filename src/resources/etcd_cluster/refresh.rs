@@ -7,8 +7,8 @@ use tfplugin::diagnostics::Diagnostic;
 use super::model::{EtcdClusterModel, keys, members};
 use super::{EtcdCluster, PrivateState, access, consistency, degraded, imported, remember};
 use crate::actions::etcd::{
-    DataCheck, HostObservation, check_data, drift, has_moved_member, health_issues, is_full,
-    observe_all, query_cluster, query_health, unfinished_restore,
+    DataCheck, HostObservation, ObservedHosts, ask_members, check_data, drift, has_moved_member,
+    health_issues, is_full, observe_all, query_health, unfinished_restore,
 };
 use crate::actions::is_former;
 use crate::engine::Fleet;
@@ -24,22 +24,24 @@ pub(super) async fn refresh(
 ) -> Refreshed {
     let RunInputs { run_config, mut layouts, locations, .. } = inputs;
     let access = access(state, private, &run_config, &layouts);
-    let ((mut observations, mut unchecked), mut health, answer) = tokio::join!(
+    let ((mut observations, mut unchecked), mut health, answers) = tokio::join!(
         observe_all(fleet, &layouts, &run_config),
         query_health(fleet, &layouts, &run_config),
-        query_cluster(fleet, &access)
+        ask_members(fleet, &access)
     );
-    let (cluster, downgrade) = answer.unzip();
+    let hosts = ObservedHosts {
+        fleet,
+        run_config: &run_config,
+        layouts: &layouts,
+        observations: &observations,
+    };
+    let DataCheck { cluster, evidence, damaged } =
+        Box::pin(check_data(hosts, answers, consistency::is_suspect(private))).await;
+    private.consistency.evidence = evidence;
     let has_alarm = cluster.as_ref().is_some_and(|it| it.has_alarm(Alarm::Corrupt));
-    let is_suspect = has_alarm || consistency::is_suspect(private);
-    let DataCheck { cluster: compared, damaged } =
-        Box::pin(check_data(fleet, &access, &layouts, &observations, is_suspect)).await;
-    let cluster = compared.or(cluster);
     let rebuildable = damaged.iter().filter(|(_, refusal)| refusal.is_none());
     let rebuildable = rebuildable.map(|(key, _)| key.clone()).collect();
-    let downgrade = downgrade.unwrap_or(private.downgrade);
     remember(private, state, (&observations, &locations), (cluster.as_ref(), &rebuildable));
-    private.downgrade = downgrade;
     let left = private.begun.drift(&mut observations);
     layouts.retain(|key, _| !is_former(key));
     unchecked.retain(|key, _| !is_former(key));

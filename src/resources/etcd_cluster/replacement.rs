@@ -51,7 +51,7 @@ pub(super) fn tolerance(
     let has_ids = members(prior).any(|(_, it)| id(it).is_known());
     let stays = |key: &String| members(planned).any(|it| it.0 == key && !id(it.1).is_unknown());
     unrecorded.retain(|it| has_ids && !stays(it));
-    let disputed = private.consistency.dispute.iter().flatten();
+    let disputed = private.consistency.evidence.dispute.iter().flatten();
     let unhealthy = private.unhealthy.iter().chain(private.degraded.keys()).chain(disputed);
     Tolerance {
         failures,
@@ -128,8 +128,6 @@ pub(super) fn expected(
 /// Forgets the failures of the members that a completed run has observed, because the next plan may skip the refresh.
 pub(super) fn forget_repaired(private: &mut PrivateState, run_result: &ResultOf<EtcdCluster>) {
     if run_result.stopped.is_none() {
-        private.degraded.retain(|_, it| *it != DegradedMember::Corrupt);
-        private.consistency.dispute.clear();
         private.beyond_repair.retain(|it, _| !run_result.observations.contains_key(it));
         private.unhealthy.retain(|it| !run_result.observations.contains_key(it));
     }

@@ -1,8 +1,8 @@
 //! The `restore` attribute of `ha_etcd_cluster`: its schema, validation and plan.
 
 mod guard;
+mod preview;
 mod source;
-mod warnings;
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,8 @@ use tfplugin::model::configured;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
+pub(super) use self::preview::{LOOKUP_TIMEOUT, preview, warnings};
 use self::source::ConfiguredSource;
-pub(super) use self::warnings::{LOOKUP_TIMEOUT, preview, warnings};
 use super::model::{EtcdClusterModel, members};
 use super::{EtcdCluster, PrivateState, forecast, moves, spec, step_plan};
 use crate::actions::control_plane;
@@ -170,6 +170,13 @@ pub(super) fn raises_generation(
         Value::Unknown => None,
         Value::Known(it) => generation(it).map(|it| last_generation(prior) < it),
     }
+}
+
+/// Returns true if the plan restores a snapshot or a named member, so that it does not matter which member has the correct data.
+pub(super) fn settles_dispute(prior: &EtcdClusterModel, planned: &EtcdClusterModel) -> bool {
+    let names_source = |it: &RestoreModel| it.from != "survivor".into() || !it.member.is_null();
+    raises_generation(Some(prior), planned) == Some(true)
+        && planned.restore.known().is_some_and(names_source)
 }
 
 /// Plans to record a restore that is on the hosts, but in neither the state nor the configuration: its apply was interrupted, and
@@ -373,7 +380,8 @@ pub(super) fn consumer_fleet(
 
 /// Returns true if the last refresh found a quorum. A quorum does not count if its members disagree and the user has chosen one of them.
 fn has_usable_quorum(private: &PrivateState, wanted: &Wanted) -> bool {
-    private.has_quorum && (wanted.member.is_none() || private.consistency.dispute.is_empty())
+    private.has_quorum
+        && (wanted.member.is_none() || private.consistency.evidence.dispute.is_empty())
 }
 
 /// Converts a refusal into an error at the attribute that it concerns.

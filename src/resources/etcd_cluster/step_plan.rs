@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use planner::Kind;
 use planner::etcd::{
-    Alarm, Certificates, Cluster, ClusterId, Data, Desired, Done, Exit, Facts, Former, Hashes,
-    Host, MachineId, Member, MemberId, Name, Observed, Owner, Refusal, Settings, Status, Step,
-    Storage, Unit, Version, next, predict,
+    Alarm, Certificates, Cluster, ClusterId, Data, Desired, Done, Evidence, Exit, Facts, Former,
+    Hashes, Host, MachineId, Member, MemberId, Name, Observed, Owner, Refusal, Settings, Status,
+    Step, Storage, Unit, Version, next, predict,
 };
 
 use super::degraded::{self, DegradedMember};
@@ -315,6 +315,7 @@ pub(super) fn observed(
         cluster,
         missing_disks: BTreeMap::new(),
         control_planes: Vec::new(),
+        evidence: Evidence::default(),
         done: Done::default(),
     }
 }

@@ -70,6 +70,9 @@ impl<R: HostResource> Resource for OnHosts<R> {
             found.extend(R::preview(client, change, context).await);
         }
         let prior = change.prior.as_ref().map(|it| &it.state);
+        if prior.is_none() {
+            found.extend(forecast::of_protected_object::<R>(client, &change.planned));
+        }
         let Some(prior) = prior.filter(|it| **it != change.planned) else { return found };
         found.extend(forecast::of_obstacles::<R>(prior, &change.planned, &findings));
         if needs_no_run::<R>(prior, &change.planned) {
@@ -306,7 +309,8 @@ async fn apply_plan<R: HostResource>(
         return Ok(RunResult { unusable, ..ResultOf::<R>::nothing(id.to_owned(), stopped) });
     }
     awaited.extend(replaced);
-    let repairs = prior.filter(|it| has_drift::<R>(it)).and_then(|it| R::health_layer(client, it));
+    let repaired = prior.filter(|it| has_drift::<R>(it) && R::allows_repairs(private));
+    let repairs = repaired.and_then(|it| R::health_layer(client, it));
     Ok(run_locked::<R>(client, inputs, None, repairs, &awaited, &run).await)
 }
 

@@ -11,7 +11,10 @@ use tfplugin::diagnostics::Diagnostic;
 
 use super::instances::lost_hosts;
 use super::refresh::display_name;
-use super::{CommonPrivate, HostResource};
+use super::{CommonPrivate, HostResource, protects};
+use crate::provider::Client;
+use crate::shared::host_key_pins::location_of;
+use crate::shared::protected_objects::Placement;
 
 /// The end of the title of each warning.
 pub(crate) const EXPECTED_FAILURE: &str = "the apply is expected to fail";
@@ -81,6 +84,36 @@ pub(crate) fn obstacles_error(obstacles: &[String]) -> Diagnostic {
         obstacles.join("; ")
     );
     Diagnostic::error("A host cannot be changed", detail)
+}
+
+/// Remembers a refreshed object if it is protected from deletion.
+pub(super) fn note_protection<R: HostResource>(client: &Client, state: &R::Model) {
+    if protects::<R>(state).has_errors() {
+        client.protected.add(placements::<R>(state));
+    }
+}
+
+/// Returns the warning for the creation of an object that exists and is protected, as when it is tainted.
+pub(super) fn of_protected_object<R: HostResource>(
+    client: &Client,
+    planned: &R::Model,
+) -> Option<Diagnostic> {
+    let is_replaced = client.protected.has_any(&placements::<R>(planned));
+    is_replaced.then(|| protected_object_warning(&display_name::<R>(planned)))
+}
+
+pub(crate) fn protected_object_warning(object: &str) -> Diagnostic {
+    let detail = "This plan creates it although the state has it with `deletion_protection`, as after `terraform taint`. The provider will refuse to destroy it.";
+    Diagnostic::warning(format!("{object}: {EXPECTED_FAILURE}"), detail).hint(
+        "Run `terraform untaint` for this resource. To really replace it, then set `deletion_protection = false` and apply first.",
+    )
+}
+
+fn placements<R: HostResource>(model: &R::Model) -> BTreeSet<Placement> {
+    let hosts = R::hosts(model).filter_map(|it| it.host.known());
+    let placement =
+        |host| Placement { object: display_name::<R>(model), location: location_of(host) };
+    hosts.map(placement).collect()
 }
 
 /// Returns the warning for a destroy that will stop at hosts which do not answer.

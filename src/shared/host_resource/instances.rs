@@ -1,7 +1,7 @@
 //! Machines that are replaced or destroyed outside the provider, which `host.instance_id` announces.
 //!
-//! Only a change from one ID to another, or to an unknown one, announces a replacement. Setting or removing the ID does not. The change
-//! never decides what is rebuilt: the planners decide that from their observations.
+//! Only a change from one ID to another, or to an unknown one, announces a replacement. Setting or removing the ID at the same
+//! address does not. The change never decides what is rebuilt: the planners decide that from their observations.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +46,8 @@ impl Instance {
         let is_unique = |all: &[Self]| all.iter().filter(|it| it.id == self.id).count() == 1;
         let is_same = |it: &Self| {
             if it.key == self.key || self.has_location_of(it) {
-                it.id.is_null() || it.id == self.id
+                // Without an ID, only the address can show that the machine stays.
+                it.id == self.id || it.id.is_null() && self.has_location_of(it)
             } else {
                 it.id == self.id && is_unique(before) && is_unique(now)
             }
@@ -103,7 +104,7 @@ pub(crate) fn old_machines<R: HostResource>(
 }
 
 /// Returns the keys in `prior` whose machines and disks are assumed to be gone before the provider runs: they have an `instance_id`, and
-/// their entry is removed or their ID changes. Terraform destroys such a machine before it updates the resources that use it.
+/// their entry is removed, their ID changes, or both their ID is removed and their address changes. Terraform destroys such a machine before it updates the resources that use it.
 ///
 /// An unknown ID counts as changed, so the plan that Terraform makes during the apply finds no more keys than the first plan.
 pub(crate) fn gone_machines<R: HostResource>(
@@ -118,14 +119,16 @@ fn gone_keys(before: &[Instance], now: &[Instance]) -> BTreeSet<String> {
     before.iter().filter(|it| it.is_gone(before, now)).map(|it| it.key.clone()).collect()
 }
 
-/// Returns the keys in `prior` that have no `instance_id`, and whose address is no longer known to be in use. The plan cannot tell
-/// whether Terraform destroys these machines.
+/// Returns the keys in `prior` that have no `instance_id`, and whose address is no longer known to be in use or gets a machine that
+/// does not exist yet. The plan cannot tell whether Terraform destroys these machines.
 pub(crate) fn leaving_machines<R: HostResource>(
     prior: &R::Model,
     planned: &R::Model,
 ) -> BTreeSet<String> {
     let now = Instance::all(R::hosts(planned));
-    let leaves = |was: &Instance| was.id.is_null() && !now.iter().any(|it| was.has_location_of(it));
+    let stays =
+        |was: &Instance| now.iter().any(|it| was.has_location_of(it) && !it.id.is_unknown());
+    let leaves = |was: &Instance| was.id.is_null() && !stays(was);
     Instance::all(R::hosts(prior)).into_iter().filter(leaves).map(|it| it.key).collect()
 }
 
@@ -196,6 +199,7 @@ mod tests {
             ("a1x b2y", "a1? c3?", "a b"),
             ("a1x b2y", "a1x b2z", "b"),
             ("a1x b2y", "a1 b2", ""),
+            ("a1x b2y", "a1 b3", "b"),
             ("a1 b2", "a1?", ""),
             // A renamed key with the same ID, also at another address.
             ("a1x b2y", "c1x d3y", ""),

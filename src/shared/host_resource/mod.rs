@@ -120,6 +120,11 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
         planned.clone()
     }
 
+    /// Returns false if no frozen or disabled service may be repaired before the planner has seen the hosts.
+    fn allows_repairs(_private: &Self::Private) -> bool {
+        true
+    }
+
     /// Validates the configuration: first the hosts, and if they are valid, the rest with `check`.
     fn validate(config: &Self::Model) -> Diagnostics {
         let hosts: Vec<_> = Self::hosts(config).collect();

@@ -37,11 +37,7 @@ impl Tolerance {
         planned: &R::Model,
     ) -> Option<String> {
         let gone = &gone_machines::<R>(Some(prior), planned) | &self.unrecorded;
-        let is_lost = |key: &String| {
-            self.empty.contains(key)
-                || self.unreachable.contains(key) && self.lost_hosts.contains(key)
-        };
-        let at_risk: Vec<_> = gone.iter().filter(|it| !is_lost(it)).collect();
+        let at_risk: Vec<_> = gone.iter().filter(|it| !self.is_lost(it)).collect();
         // After an interrupted apply, the new machine has a known ID, and the refresh rejects its host key.
         let is_replaced_already = |key: &&String| {
             let host = R::hosts(planned).find(|it| it.key == *key).and_then(|it| it.host.known());
@@ -75,9 +71,7 @@ impl Tolerance {
         harm: &str,
     ) -> Option<Diagnostic> {
         let leaving = leaving_machines::<R>(prior, planned);
-        let has_failed =
-            |key: &&String| self.empty.contains(*key) || self.unreachable.contains(*key);
-        let needed: Vec<_> = leaving.iter().filter(|it| !has_failed(it)).collect();
+        let needed: Vec<_> = leaving.iter().filter(|it| !self.is_lost(it)).collect();
         let all = &gone_machines::<R>(Some(prior), planned) | &leaving;
         if needed.is_empty()
             || all.len() + self.other_failed::<R>(prior, &all).len() <= self.failures
@@ -92,6 +86,11 @@ impl Tolerance {
         Some(Diagnostic::warning(summary, detail).at(Path::root(R::HOSTS_ATTRIBUTE)).hint(
             "If this plan also destroys these machines, do not apply it: Terraform destroys them first. Set `host.instance_id`, so that a plan can check this.",
         ))
+    }
+
+    /// Returns true if the host is known to hold nothing. A host that is merely off may still have the last copy of the data.
+    fn is_lost(&self, key: &str) -> bool {
+        self.empty.contains(key) || self.unreachable.contains(key) && self.lost_hosts.contains(key)
     }
 
     /// Returns the hosts outside `counted` that had failed at the last refresh.

@@ -4,6 +4,7 @@
 //!
 //! `CHANGES=1` in the environment prints each change that an apply makes.
 
+mod careless;
 mod hazards;
 mod workspace;
 
@@ -11,24 +12,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use planner::control_plane::Postponed;
-use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 use testkit::hosts::FakeHost;
 use testkit::sequences::{
-    self, Config, Credential, Hazards, IDENTITY, Interrupt, Kind, MACHINES, Machine, Outcome,
-    Resource, System,
+    self, Config, Credential, Hazards, Interrupt, Kind, MACHINES, Machine, Outcome, Resource,
+    System,
 };
-use tfplugin::api::erase_resource;
 use tokio::runtime::{Builder, Runtime};
 
 use self::workspace::Workspace;
-use super::Terraform;
-use crate::actions::fake_stack::{Machines, Stack};
+use crate::actions::fake_stack::Stack;
 use crate::actions::machines::SimulatedPrograms as _;
-use crate::resources::control_plane::ControlPlane;
-use crate::resources::etcd_backup::EtcdBackup;
-use crate::resources::etcd_cluster::EtcdCluster;
-use crate::shared::host_resource::OnHosts;
 
 /// The largest number of runs that shorten a failing sequence.
 const RETRIES: usize = 40;
@@ -76,33 +70,9 @@ struct InMemory {
 
 impl InMemory {
     fn new() -> Self {
-        let binaries = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
-        let files = binaries.iter().map(|it| format!("v1.34.4/bin/linux/amd64/{it}"));
-        let files = files.chain(["etcd-v3.6.16-linux-amd64.tar.gz".to_owned()]);
-        let checksums: serde_json::Map<_, _> =
-            files.map(|it| (it, Json::from("a".repeat(64)))).collect();
-        let provider =
-            json!({"artifacts": {"checksums": checksums}, "recovery_identity": IDENTITY});
-        let directory = tempfile::tempdir().unwrap();
-        let resources = [
-            (Resource::Etcd, erase_resource(OnHosts(EtcdCluster))),
-            (Resource::Backup, erase_resource(OnHosts(EtcdBackup))),
-            (Resource::ControlPlane, erase_resource(OnHosts(ControlPlane))),
-        ];
-        let resources = resources.map(|(name, it)| (name, Terraform::new(it, provider.clone())));
-        let addresses: Vec<_> = (1..=MACHINES).map(|it| address(Machine(it))).collect();
-        let machines = Machines::new(&addresses.iter().map(String::as_str).collect::<Vec<_>>());
-        machines.programs().kubernetes.skips_delays = true;
         let runtime =
             Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
-        let workspace = Workspace {
-            machines,
-            resources: resources.into(),
-            cloud: None,
-            maintenance: None,
-            must_succeed: BTreeSet::new(),
-            surprises: Vec::new(),
-        };
+        let (workspace, directory) = (Workspace::new(), tempfile::tempdir().unwrap());
         Self { runtime, workspace, replaced: 0, directory }
     }
 

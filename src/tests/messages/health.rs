@@ -11,11 +11,15 @@ use rcgen::{CertificateParams, DnType, KeyPair, date_time_ymd};
 use tfplugin::diagnostics::Diagnostics;
 
 use super::{listed, s};
+use crate::actions::etcd::PlannedSnapshot;
+use crate::resources::etcd_cluster::doomed::Doomed;
 use crate::resources::etcd_cluster::refresh::warning;
 use crate::shared::health::{
     Refreshed, advice, not_refreshed, report, stays_down, still_down, unhealthy,
 };
-use crate::shared::host_resource::forecast::{destroy_error, failure_warning, obstacles_error};
+use crate::shared::host_resource::forecast::{
+    destroy_error, failure_warning, obstacles_error, protected_object_warning,
+};
 
 const OBJECT: &str = "etcd cluster \"prod\"";
 
@@ -40,6 +44,7 @@ pub(super) fn all() -> Vec<String> {
         ("etcd", cut_off),
         ("etcd-backup", unresolved),
         ("etcd", Fault::NoQuorum),
+        ("etcd", Fault::Lags),
         ("containerd", Fault::NoRunc),
         ("keepalived", Fault::SharedAddress(address)),
         ("keepalived", Fault::UnheldAddress(address)),
@@ -76,6 +81,8 @@ pub(super) fn all() -> Vec<String> {
     found.extend(unhealthy(OBJECT, &drift.lines(), &Diagnostics::new()).unwrap());
     found.push(stays_down(OBJECT, still_down(&looping).unwrap()));
     found.push(not_refreshed(OBJECT));
+    found.push(protected_object_warning(OBJECT));
+    found.extend(doomed_sources());
     found.extend(clocks.into_iter().chain(unchecked_hosts()));
     let errors = [
         obstacles_error(&[s("c: the host belongs to the etcd cluster \"test\"")]),
@@ -140,5 +147,29 @@ fn damaged() -> Diagnostics {
             &HealthIssue::HalfRestored(2),
         ])
         .map(warning)
+        .collect()
+}
+
+/// Returns the diagnostics of a restore whose source does not outlast the machines that a plan replaces.
+fn doomed_sources() -> Vec<tfplugin::diagnostics::Diagnostic> {
+    let doomed = Doomed {
+        gone: [s("a"), s("b")].into(),
+        leaving: [s("c")].into(),
+        excess: Some(s("Terraform may destroy the machines of a, b before the provider runs.")),
+        ..Doomed::default()
+    };
+    let only_on = |host: &str| {
+        let name = s("prod.nightly.20261129T020000Z");
+        let manifest =
+            Some(formats::backup::Manifest { name, ..formats::backup::Manifest::empty() });
+        doomed.check_hosts_of(&PlannedSnapshot {
+            manifest,
+            hosts: [s(host)].into(),
+            latest: Vec::new(),
+        })
+    };
+    [doomed.refuse_restored(1), doomed.refuse_member("a", &[]), only_on("a"), only_on("c")]
+        .into_iter()
+        .flatten()
         .collect()
 }

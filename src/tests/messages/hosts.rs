@@ -125,6 +125,7 @@ pub(super) fn uncleaned_host_warnings() -> Vec<String> {
         cluster: None,
         missing_disks: BTreeMap::new(),
         control_planes: Vec::new(),
+        evidence: planner::etcd::Evidence::default(),
         done: etcd::Done::default(),
     };
     let control_plane = planner::control_plane::Observed {
@@ -138,6 +139,7 @@ pub(super) fn uncleaned_host_warnings() -> Vec<String> {
         data: planner::control_plane::Data::Present,
         leaders: None,
         cutover: None,
+        has_upgrade_snapshot: false,
         has_admins: None,
         recovery: None,
         failed: BTreeMap::new(),

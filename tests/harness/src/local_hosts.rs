@@ -1,10 +1,11 @@
 //! A working directory with the provider `ha`, and directories that act as hosts.
 
 use std::fmt::Display;
-use std::fs;
 use std::net::IpAddr;
 use std::ops::Deref;
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::{fs, io};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -37,6 +38,40 @@ impl LocalHosts {
     /// Returns the log of a service, such as `etcd-prod`, or `None` if the service has never started.
     pub fn service_log(&self, node: &str, service: &str) -> Option<String> {
         fs::read_to_string(self.root(node).join(format!("var/log/ha/{service}.log"))).ok()
+    }
+
+    /// Starts a service, such as `etcd-prod`, without the provider. A real host would start it at boot.
+    pub fn start_service(&self, node: &str, service: &str) {
+        let mut supervisor = Command::new(agents::agent());
+        supervisor.args(["supervise", "--unit", &format!("{service}.service"), "--root"]);
+        supervisor
+            .arg(self.root(node))
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null());
+        let mut supervisor = supervisor.spawn().unwrap();
+        // The supervisor closes its output once it has started the service.
+        io::read_to_string(supervisor.stdout.take().unwrap()).unwrap();
+        std::thread::spawn(move || supervisor.wait());
+    }
+
+    /// Kills all processes of a host, and makes it unreachable.
+    pub fn power_off(&self, node: &str) {
+        let root = self.root(node);
+        for (pid, _) in processes_of(&format!("{}/", root.display())) {
+            // The process may have exited with its supervisor.
+            let _ = kill_process(pid, Signal::KILL);
+        }
+        fs::rename(&root, root.with_extension("off")).unwrap();
+        // A local host whose root is not a directory is unreachable.
+        fs::write(root, "").unwrap();
+    }
+
+    /// Makes a host reachable again after [`Self::power_off`]. It starts no service.
+    pub fn power_on(&self, node: &str) {
+        let root = self.root(node);
+        fs::remove_file(&root).unwrap();
+        fs::rename(root.with_extension("off"), root).unwrap();
     }
 
     /// Returns the loopback address with this last octet. Each test process has its own addresses.

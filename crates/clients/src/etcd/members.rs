@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use etcd_client::GetOptions;
 use etcd_client::proto::PbMemberListResponse;
+use etcd_client::{GetOptions, ResponseHeader};
 use tonic::Code;
 
 use super::{Api, CallError, NO_KEY, ask};
@@ -37,7 +37,20 @@ impl Api {
     /// # Errors
     /// The call fails or times out, the cluster has no quorum, or this member is a learner.
     pub async fn read_with_quorum(&self) -> Result<Option<u64>, CallError> {
-        ask("read with a quorum", self.read_nothing()).await
+        let header = ask("read with a quorum", self.read_nothing()).await?;
+        Ok(header.map(|it| it.raft_term()))
+    }
+
+    /// Returns the member's revision after it has applied every write that the cluster had committed when the call began.
+    ///
+    /// # Errors
+    /// The call fails or times out, the cluster has no quorum, or this member is a learner.
+    pub async fn revision_with_quorum(&self) -> Result<u64, CallError> {
+        let revision = match ask("read with a quorum", self.read_nothing()).await? {
+            Some(header) => header.revision(),
+            None => self.status().await?.header.unwrap_or_default().revision,
+        };
+        Ok(revision.unsigned_abs())
     }
 
     /// Returns the member list as a quorum knows it. Success therefore also shows that this member serves requests.
@@ -76,9 +89,9 @@ impl Api {
         Ok(ask("list the members", listed).await?.0)
     }
 
-    async fn read_nothing(&self) -> Result<Option<u64>, etcd_client::Error> {
+    async fn read_nothing(&self) -> Result<Option<ResponseHeader>, etcd_client::Error> {
         match self.0.kv_client().get(NO_KEY, Some(GetOptions::new().with_count_only())).await {
-            Ok(read) => Ok(read.header().map(etcd_client::ResponseHeader::raft_term)),
+            Ok(mut read) => Ok(read.take_header()),
             // With authentication enabled, etcd checks permissions only after the member is up to date (`Range` in
             // server/etcdserver/v3_server.go). A denied read is therefore enough, and listing members needs no permission.
             Err(etcd_client::Error::GRpcStatus(it)) if it.code() == Code::PermissionDenied => {

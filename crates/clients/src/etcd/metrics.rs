@@ -1,5 +1,6 @@
 //! Reader for the Prometheus metrics of an etcd member.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -17,9 +18,50 @@ const SAVED: &str = "etcd_debugging_snap_save_total_duration_seconds_count";
 pub async fn snapshots_saved(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> Option<u64> {
-    let answer =
-        timeout(LIMIT, get(stream, "/metrics", MAX_RESPONSE_BYTES)).await.ok().flatten()?;
-    count(&String::from_utf8(answer).ok()?, SAVED)
+    count(&read(stream).await?, SAVED)
+}
+
+/// The whole databases that one process of a member has exchanged with its peers. A leader sends its database to a follower that needs
+/// entries which the leader no longer has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Transfers {
+    /// The start time of the process, as it reports it.
+    pub since: String,
+    /// The number of databases that it has sent, by the ID of the receiving member.
+    pub sent: BTreeMap<u64, u64>,
+    /// The number of databases that it has received, by the ID of the sending member.
+    pub received: BTreeMap<u64, u64>,
+}
+
+impl Transfers {
+    /// Reads the counters of server/etcdserver/api/rafthttp/metrics.go.
+    fn parse(text: &str) -> Self {
+        let by_peer = |prefix: &str| {
+            let sample = |line: &str| {
+                let (peer, count) = line.strip_prefix(prefix)?.split_once("\"} ")?;
+                Some((u64::from_str_radix(peer, 16).ok()?, count.trim().parse().ok()?))
+            };
+            text.lines().filter_map(sample).collect()
+        };
+        let since = text.lines().find_map(|it| it.strip_prefix("process_start_time_seconds "));
+        Self {
+            since: since.unwrap_or_default().to_owned(),
+            sent: by_peer("etcd_network_snapshot_send_success{To=\""),
+            received: by_peer("etcd_network_snapshot_receive_success{From=\""),
+        }
+    }
+}
+
+/// Returns the transfers of the member, or `None` if it does not answer within 10 s.
+pub async fn transfers(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+) -> Option<Transfers> {
+    Some(Transfers::parse(&read(stream).await?))
+}
+
+async fn read(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Option<String> {
+    let answer = timeout(LIMIT, get(stream, "/metrics", MAX_RESPONSE_BYTES)).await.ok()??;
+    String::from_utf8(answer).ok()
 }
 
 /// Returns the value of a counter without labels.
@@ -30,6 +72,20 @@ fn count(text: &str, name: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reads_transfers_by_peer() {
+        let text = "etcd_network_snapshot_receive_success{From=\"a1\"} 2\n\
+            etcd_network_snapshot_send_failures{To=\"b2\"} 5\n\
+            etcd_network_snapshot_send_success{To=\"b2\"} 1\n\
+            process_start_time_seconds 1.79868371e+09\n";
+        let expected = Transfers {
+            since: "1.79868371e+09".to_owned(),
+            sent: [(0xb2, 1)].into(),
+            received: [(0xa1, 2)].into(),
+        };
+        assert_eq!(Transfers::parse(text), expected);
+    }
 
     #[test]
     fn finds_counter_by_whole_name() {

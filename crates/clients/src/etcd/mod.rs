@@ -37,7 +37,7 @@ pub use self::defragmentation::{LeaseId, Turns};
 pub use self::health::{Health, health};
 pub use self::last_snapshot::{Cover, CoverKey};
 pub use self::members::{Member, Members};
-pub use self::metrics::snapshots_saved;
+pub use self::metrics::{Transfers, snapshots_saved, transfers};
 
 /// Timeout for ordinary calls. etcd itself gives up after 7 s (`ReqTimeout` with the default election timeout).
 const LIMIT: Duration = Duration::from_secs(10);
@@ -52,6 +52,17 @@ const NO_KEY: &[u8] = b"\0terraform-provider-ha/no-such-key";
 /// A connection to one member.
 #[derive(Clone)]
 pub struct Api(Arc<Client>);
+
+/// The hash of a member's keys. Two hashes can be compared only if they cover the same revisions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DataHash {
+    /// The checksum of the keys, their values and their history.
+    pub hash: u32,
+    /// The revision at which the hashed history begins. It is negative or 0 if the member has never compacted.
+    pub compact_revision: i64,
+    /// The revision at which the hashed history ends.
+    pub revision: u64,
+}
 
 /// Failure of a call to a member.
 #[derive(Debug, thiserror::Error)]
@@ -154,12 +165,15 @@ impl Api {
         Ok(ask("read the member's status", self.0.maintenance_client().status()).await?.0)
     }
 
-    /// Returns the hash of all keys up to this revision, with the revision at which the hashed history begins. Two hashes can be
-    /// compared only if they begin at the same revision.
+    /// Returns the hash of all keys up to this revision, or up to the member's current revision for 0. The member serves no other reads
+    /// or writes meanwhile.
+    ///
+    /// For the revision of a compaction, a member that has not restarted since returns the hash that it computed before it compacted
+    /// (`HashByRev` in server/storage/mvcc/hash.go). With 0 it always reads its data.
     ///
     /// # Errors
     /// The member does not answer, or has compacted the revision.
-    pub async fn hash(&self, revision: u64) -> Result<(u32, i64), CallError> {
+    pub async fn hash(&self, revision: u64) -> Result<DataHash, CallError> {
         let mut client = self.0.maintenance_client();
         let hashed = client.hash_kv(i64::try_from(revision).unwrap_or(i64::MAX));
         // The duration depends on the size of the data, so the call lasts for as long as the member answers other requests.
@@ -175,7 +189,12 @@ impl Api {
             hashed = hashed => hashed.map_err(|it| failed("hash the member's data", it))?,
             error = silence => return Err(error),
         };
-        Ok((hashed.hash(), hashed.compact_version()))
+        let current = hashed.header().map_or(0, |it| it.revision().unsigned_abs());
+        Ok(DataHash {
+            hash: hashed.hash(),
+            compact_revision: hashed.compact_version(),
+            revision: if revision == 0 { current } else { revision },
+        })
     }
 
     /// Adds a learner, which is a member without a vote.

@@ -183,7 +183,7 @@ pub(super) async fn request(
     if settings.drill.is_some() {
         // The member may have compacted the revision already. The snapshot is valid without a hash.
         match api.hash(manifest.revision).await {
-            Ok((hash, compact_revision)) => {
+            Ok(clients::etcd::DataHash { hash, compact_revision, .. }) => {
                 manifest.key_value_hash = Some(KeyValueHash { hash, compact_revision });
             }
             Err(error) => log(&format!("{} gets no hash: {}", manifest.name, chain(&error))),

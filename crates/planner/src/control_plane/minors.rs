@@ -23,12 +23,20 @@ pub struct Minors {
     pub on_disk: Option<u16>,
     /// The version of the process.
     pub running: Option<u16>,
+    /// True if etcd was restored after the unit was written.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub predates_restore: bool,
 }
 
 impl Minors {
     /// Returns the versions of a node that runs as this minor version.
     pub fn all(minor: u16) -> Self {
-        Self { recorded: Some(minor), on_disk: Some(minor), running: Some(minor) }
+        Self {
+            recorded: Some(minor),
+            on_disk: Some(minor),
+            running: Some(minor),
+            predates_restore: false,
+        }
     }
 
     /// Returns the highest version that may have written to etcd, as far as this node knows.
@@ -39,6 +47,11 @@ impl Minors {
     /// Returns true if the unit is newer than the data, as after a restore. No rollback may bring such a unit back.
     pub fn is_ahead_of_data(self) -> bool {
         self.written() < self.on_disk
+    }
+
+    /// Returns true if [`Self::written`] is known to describe the data that etcd has now, and not the data before a restore.
+    fn knows_data(self) -> bool {
+        !self.predates_restore || self.is_ahead_of_data()
     }
 }
 
@@ -66,22 +79,28 @@ fn written(view: &View) -> Option<u16> {
     started(view).filter_map(Minors::written).chain(leaving).max()
 }
 
-fn record(
-    view: &View,
-    minor: u16,
-    from: Option<u16>,
-    is_due: impl Fn(Minors) -> bool,
-) -> PhaseResult {
+fn record(view: &View, minor: u16, is_due: impl Fn(Minors) -> bool) -> PhaseResult {
     let hosts = view.names_of(|it| has_started(it) && is_due(it.minors));
-    (!hosts.is_empty()).then_some(Next::Act(Step::RecordMinor { hosts, minor, from }))
+    (!hosts.is_empty()).then_some(Next::Act(Step::RecordMinor { hosts, minor, from: None }))
+}
+
+/// Returns the step for a node that was unreachable while a restore brought back the data of an earlier minor version.
+fn follow_restore(view: &View) -> Option<Step> {
+    let minor = started(view).filter(|it| it.knows_data()).filter_map(Minors::written).max()?;
+    let has_missed = |it: &Facts| has_started(it) && Some(minor) < it.minors.written();
+    let hosts = view.names_of(has_missed);
+    (!hosts.is_empty()).then_some(Step::FollowRestore { hosts, minor })
 }
 
 /// Refuses a spec that is older than the data, and corrects records that contradict the API servers. It precedes all other phases,
 /// because a repair would start an API server with that spec.
 pub(super) fn next(view: &View) -> PhaseResult {
+    if let Some(step) = follow_restore(view) {
+        return Some(Next::Act(step));
+    }
     let (written, wanted) = (written(view)?, view.desired.minor());
     if written <= wanted {
-        return record(view, written, None, |it| it.recorded.is_some() && it.recorded < it.running);
+        return record(view, written, |it| it.recorded.is_some() && it.recorded < it.running);
     }
     // If an upgrade was rolled back or never restarted a node, the old version has served the data all along.
     let mut all = started(view).chain(view.leaving().map(|it| it.1.minors));
@@ -89,20 +108,28 @@ pub(super) fn next(view: &View) -> PhaseResult {
         && view.seen().any(|it| it.1.serves())
         && all.all(|it| it.on_disk.max(it.running) <= Some(wanted));
     if is_undone {
-        return record(view, wanted, None, |it| Some(wanted) < it.recorded);
+        return record(view, wanted, |it| Some(wanted) < it.recorded);
     }
     Some(Next::Refuse(Refusal::Version(VersionError::Irreversible { written, wanted })))
 }
 
-/// Returns what must happen before a step that lets an API server act as a higher minor version than a node has recorded.
+/// Returns what must happen before a step that lets an API server act as a higher minor version: a snapshot in this run if it is the
+/// first such API server, and a record on each node.
 pub(super) fn protect(view: &View, step: &Step) -> PhaseResult {
     let (minor, written) = (deployed_by(view, step)?, written(view)?);
     let lowest = started(view).filter_map(|it| it.running).fold(written, u16::min);
     if let Err(error) = check_minor_change(lowest.min(minor), minor) {
         return Some(Next::Refuse(Refusal::Version(error)));
     }
-    let from = (written < minor).then_some(written);
-    record(view, minor, from, |it| it.written().is_some_and(|it| it < minor))
+    // An earlier run may have recorded `minor` and then failed. Its snapshot lacks all writes since, so the records do not decide.
+    let leaving = view.leaving().filter_map(|(_, facts)| facts.minors.running);
+    let acting = started(view).filter_map(|it| it.running.or(it.on_disk)).chain(leaving).max();
+    let from = acting.map_or(written, |acting| acting.min(written));
+    if from < minor && !view.observed.has_upgrade_snapshot {
+        let hosts = view.names_of(has_started);
+        return Some(Next::Act(Step::RecordMinor { hosts, minor, from: Some(from) }));
+    }
+    record(view, minor, |it| it.written().is_some_and(|it| it < minor))
 }
 
 /// Returns the minor version of the API server that a step starts, or whose unit it writes.
@@ -118,6 +145,7 @@ fn deployed_by(view: &View, step: &Step) -> Option<u16> {
         Step::Prepare { version, .. } => Some(view.desired.minor_of(*version)),
         Step::Rewrite { .. } => Some(view.desired.minor()),
         Step::Start { hosts, components } if has_server(components) => on_disk(hosts),
+        Step::Join { hosts } => on_disk(hosts),
         Step::Restart { host, component: Component::ApiServer } => {
             on_disk(std::slice::from_ref(host))
         }

@@ -44,6 +44,7 @@
 //! | `Restart` | The hanging process is stopped, with SIGKILL if necessary, and started again. |
 //! | `Reconfigure` | The settings have passed a dry run. The old files are kept and recorded for a rollback, unless earlier ones are still kept, or they are newer than the data. Then files and binaries are written and the components are restarted. The step does not wait for readiness. |
 //! | `RecordMinor` | If `from` is set, each backup of etcd has taken a snapshot first. The journals have the minor version. |
+//! | `FollowRestore` | Stops and disables components that are newer than the data, and only then lowers the version in the journal. |
 //! | `Confirm` | Credentials of webhooks that are no longer used are removed. Then the previous version is removed from the journal. |
 //! | `Rollback` | The run remembers the node as failed, with the cause from the log. Then the kept files replace the new ones, and all three components are restarted. |
 //! | `Decommission` | Stops the components, the API server last. Removes units and files, wipes the keys, and removes the record last. |

@@ -122,6 +122,7 @@ const MACHINE: &Words<Machine> = &[
     ("emulating 1.34", |it| it.emulated = Some(34)),
     ("data of 1.34", |it| it.facts.minors.recorded = Some(34)),
     ("data of 1.35", |it| it.facts.minors.recorded = Some(35)),
+    ("a unit from before the restore", |it| it.facts.minors.predates_restore = true),
     ("all stopped", |it| {
         for component in Component::ALL {
             it.set_unit(*component, Unit::Stopped);
@@ -248,6 +249,7 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
         data: if is_formed { Data::Present } else { Data::Absent },
         leaders: serves.then_some(leaders),
         cutover: None,
+        has_upgrade_snapshot: false,
         has_admins: serves.then_some(is_formed),
         recovery: None,
         failed,

@@ -67,7 +67,11 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
                 run(facts, components);
             });
         }
-        Step::RecordMinor { hosts, minor, .. } => {
+        Step::FollowRestore { hosts, minor } => {
+            on(observed, hosts, |it| follow_restore(it, *minor));
+        }
+        Step::RecordMinor { hosts, minor, from } => {
+            observed.has_upgrade_snapshot |= from.is_some();
             on(observed, hosts, |it| it.minors.recorded = Some(*minor));
         }
         Step::Confirm { hosts, .. } => on(observed, hosts, |it| it.previous = None),
@@ -145,6 +149,7 @@ fn put(desired: &Desired, facts: &mut Facts, components: &[Component], version: 
     }
     if components.contains(&Component::ApiServer) {
         facts.minors.on_disk = Some(desired.minor_of(version));
+        facts.minors.predates_restore = false;
     }
     for component in components {
         facts.part_mut(*component).on_disk = Some(Settings { version, is_current: true });
@@ -177,6 +182,16 @@ fn rotate(facts: &mut Facts, phase: Phase, desired: &Desired) {
     {
         let part = facts.part_mut(component);
         part.on_disk.iter_mut().chain(&mut part.running).for_each(|it| it.is_current &= is_same);
+    }
+}
+
+fn follow_restore(facts: &mut Facts, minor: u16) {
+    (facts.minors.recorded, facts.previous) = (Some(minor), None);
+    if Some(minor) < facts.minors.on_disk {
+        facts.minors.running = None;
+        for part in &mut facts.parts {
+            (part.unit, part.running) = (Unit::Stopped, None);
+        }
     }
 }
 

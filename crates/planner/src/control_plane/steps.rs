@@ -43,6 +43,8 @@ pub enum Step {
     /// Records the highest minor version that may write to etcd. If `from` is set, no API server has acted as `minor` yet, and the
     /// backups first take a snapshot that leads back to `from`.
     RecordMinor { hosts: Vec<Name>, minor: u16, from: Option<u16> },
+    /// Records that a restore has brought back the data of `minor`, and stops the components if they are newer than that.
+    FollowRestore { hosts: Vec<Name>, minor: u16 },
     /// Records that the new settings are healthy, and discards the files that were kept for a rollback.
     Confirm { hosts: Vec<Name>, version: Version },
     /// Restores the version and settings that a node ran before.
@@ -91,6 +93,7 @@ impl crate::Step for Step {
             Self::Start { .. }
             | Self::Restart { .. }
             | Self::Reconfigure { .. }
+            | Self::FollowRestore { .. }
             | Self::Rollback { .. } => Kind::Restart,
             Self::Reset { .. } | Self::Destroy { .. } => Kind::MoveAside,
             Self::Recover { .. } => Kind::Restore,
@@ -111,6 +114,7 @@ impl crate::Step for Step {
             | Self::Join { hosts }
             | Self::Start { hosts, .. }
             | Self::RecordMinor { hosts, .. }
+            | Self::FollowRestore { hosts, .. }
             | Self::Confirm { hosts, .. }
             | Self::Rewrite { hosts }
             | Self::StoreBundle { hosts, .. }
@@ -191,6 +195,11 @@ impl fmt::Display for Step {
             Self::RecordMinor { minor, from: Some(from), .. } => write!(
                 f,
                 "take a snapshot with each backup of etcd: once Kubernetes 1.{minor} has run, only its restore leads back to 1.{from}"
+            ),
+            Self::FollowRestore { hosts, minor } => write!(
+                f,
+                "stop later versions than Kubernetes 1.{minor} on {}: a restore has brought back the data of 1.{minor}",
+                List(hosts)
             ),
             Self::RecordMinor { hosts, minor, from: None } => {
                 write!(

@@ -1,7 +1,8 @@
 //! Completion of work that an earlier run left unfinished. This phase runs before any new change.
 
 use super::bootstrap::{names_of, prepare_hosts};
-use super::consistency::{Hashes, await_hashes};
+use super::comparison::Hashes;
+use super::consistency::await_hashes;
 use super::desired::Name;
 use super::next::PhaseResult;
 use super::observed::{Certificates, Facts, Member, Owner, Unit};

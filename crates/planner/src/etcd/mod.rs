@@ -65,11 +65,13 @@ mod api_servers;
 mod arguments;
 mod bootstrap;
 mod change;
+mod comparison;
 mod consistency;
 mod damage;
 mod desired;
 mod destroy;
 mod downgrade;
+mod evidence;
 mod finish;
 mod grow;
 mod health_issues;
@@ -101,7 +103,8 @@ mod warnings;
 
 pub use self::api_servers::{ApiServer, ControlPlane, needs_api_servers};
 pub use self::arguments::{ArgumentError, Arguments, Environment};
-pub use self::consistency::{Hashes, needs_hashes};
+pub use self::comparison::{Comparison, Hashes, Revisions, Voters};
+pub use self::consistency::needs_hashes;
 pub use self::damage::{DATA_SPACE, Exit, Obstacle, is_damaged, refuse_rebuild};
 pub use self::desired::{
     ClusterName, Desired, DirPath, MAX_MEMBERS, MAX_QUOTA, MIN_QUOTA, MIN_STORED_QUOTA, Name,
@@ -109,6 +112,7 @@ pub use self::desired::{
 };
 pub use self::destroy::leave;
 pub use self::downgrade::Storage;
+pub use self::evidence::{Evidence, Transfer};
 pub use self::health_issues::{
     HealthIssue, MemberHealth, addresses_gone, are_replaceable, health_issues,
 };

@@ -7,7 +7,9 @@ use super::observed::{ClusterId, Facts, Host, MachineId, Observed, Owner, quorum
 use super::refusal::Refusal;
 use super::steps::Step;
 use super::view::{View, others};
-use super::{api_servers, bootstrap, change, finish, grow, renew, rescue, shrink, space};
+use super::{
+    api_servers, bootstrap, change, consistency, finish, grow, renew, rescue, shrink, space,
+};
 use crate::Next;
 
 /// The decision of a phase, or `None` if the phase has nothing left to do.
@@ -23,6 +25,7 @@ pub(super) type PhaseResult = Option<Next<Step, Refusal>>;
 /// - A member is removed only if its key was removed from `members`, its machine or its data is proven to be gone, or its data is known
 ///   to be corrupt or damaged.
 /// - A voter is added or removed only after the data of the serving voters was compared. If it differs, only a minority is removed.
+/// - While the members disagree without a majority, nothing is started or changed.
 /// - A serving member is not removed while it is the last one that a serving API server uses, unless the cluster has an alarm.
 /// - Anything that already matches the spec is left untouched. When everything matches, the result is [`Next::Done`].
 pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
@@ -54,6 +57,9 @@ fn decide(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     if let Some(refusal) = refuse_hosts(observed) {
         return Next::Refuse(refusal);
     }
+    if !observed.evidence.dispute.is_empty() {
+        return Next::Refuse(Refusal::Inconsistent(observed.evidence.dispute.clone()));
+    }
     let Some(cluster) = &observed.cluster else {
         if is_formed(observed) {
             return rescue::revive(desired, observed);
@@ -62,6 +68,7 @@ fn decide(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     };
     let view = View::new(desired, observed, cluster);
     refuse(&view)
+        .or_else(|| consistency::refuse_dispute(&view))
         .or_else(|| finish::next(&view))
         .or_else(|| rescue::next(&view))
         .or_else(|| space::next(&view))

@@ -361,6 +361,7 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
         cluster,
         missing_disks,
         control_planes,
+        evidence: super::Evidence::default(),
         done,
     };
     of_all.into_iter().try_for_each(|it| apply(it, FLEET, &mut observed, |_, _| false))?;

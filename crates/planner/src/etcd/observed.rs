@@ -5,12 +5,14 @@ use std::fmt;
 use std::net::IpAddr;
 
 pub use formats::disk::Disk;
+use serde::{Deserialize, Serialize};
 
 use super::api_servers::ControlPlane;
-use super::consistency::Hashes;
+use super::comparison::Hashes;
 use super::damage::Exit;
 use super::desired::{Name, PeerUrl};
 use super::downgrade::Storage;
+use super::evidence::Evidence;
 use super::steps::Step;
 use super::version::Version;
 pub use crate::host::{Certificates, MachineId, Owner, Unit};
@@ -34,6 +36,8 @@ pub struct Observed {
     pub missing_disks: BTreeMap<Name, Disk>,
     /// The control planes that use the cluster. They are observed only before a step that takes down a serving member.
     pub control_planes: Vec<ControlPlane>,
+    /// The results of the comparisons of the members' data so far, including the one in `cluster`.
+    pub evidence: Evidence,
     /// The steps already performed in this run.
     pub done: Done,
 }
@@ -144,7 +148,7 @@ pub struct Facts {
 }
 
 /// An etcd member id. Unlike a member name, it is never reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct MemberId(pub u64);
 
 /// An etcd cluster id, derived from the token and the initial members.

@@ -1,6 +1,6 @@
 //! The expected effect of each step, used to list the steps of a plan. An apply never relies on it and observes again instead.
 
-use super::consistency::Hashes;
+use super::comparison::Hashes;
 use super::desired::{Desired, Name, Placement};
 use super::downgrade::Storage;
 use super::observed::{

@@ -75,6 +75,8 @@ pub enum Fault {
     },
     /// An etcd member runs in a cluster that has no quorum.
     NoQuorum,
+    /// An etcd member has skipped a write that another member has applied.
+    Lags,
     /// containerd has no runc to start containers with.
     NoRunc,
     /// Another node holds this virtual IP too.
@@ -196,6 +198,7 @@ impl Fault {
                 return format!("cannot reach {} {}", peer.role, peer.name);
             }
             Self::NoQuorum => "has no quorum",
+            Self::Lags => "lacks writes that another member has, and serves stale data",
             Self::NoRunc => "cannot start containers without runc",
             Self::SharedAddress(_) => "holds the virtual IP together with another node",
             Self::UnheldAddress(_) => "does not take the virtual IP, and no node holds it",
@@ -262,6 +265,9 @@ impl Fault {
             }
             Self::NoQuorum => {
                 "Bring back the other members: start their hosts, and apply if their etcd is stopped. Only if their data is lost for good, set `restore` with `from = \"survivor\"`.".to_owned()
+            }
+            Self::Lags => {
+                "Run `terraform apply`. It rebuilds a minority that lags from the other members, and otherwise asks you to choose the data to keep.".to_owned()
             }
             Self::NoRunc => "Reinstall the package `runc` on that host.".to_owned(),
             Self::SharedAddress(_) => {

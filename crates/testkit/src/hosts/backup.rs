@@ -15,10 +15,14 @@ impl Calls {
         &self,
         request: BackUpRequest,
     ) -> Result<Response<BackUpReply>, Status> {
-        let BackUpRequest { claim, settings, drill, .. } = request;
+        let BackUpRequest { claim, settings, drill, upgraded_from, .. } = request;
         let path = text(&settings);
-        let line =
-            format!("take a snapshot with {path}{}", if drill { " and drill it" } else { "" });
+        let suffix = match upgraded_from {
+            0 if drill => " and drill it".to_owned(),
+            0 => String::new(),
+            minor => format!(" before leaving 1.{minor}"),
+        };
+        let line = format!("take a snapshot with {path}{suffix}");
         self.change(claim, line, |state| {
             if drill {
                 state.pass_drill(&path).ok_or_else(|| {

@@ -140,6 +140,11 @@ impl FakeHost {
         self.state().units.get_mut(unit).into_iter().for_each(|it| it.is_enabled = false);
     }
 
+    /// Returns true if the unit starts when the host boots.
+    pub fn is_enabled(&self, unit: &str) -> bool {
+        self.state().units.get(unit).is_some_and(|it| it.is_enabled)
+    }
+
     /// Returns true if this version of a project is installed.
     pub fn has_installed(&self, project: &str, version: &str) -> bool {
         let project = self.state().project(project);

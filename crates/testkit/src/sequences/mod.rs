@@ -103,7 +103,11 @@ pub fn run<S: System>(
     counts
 }
 
-fn selected_seeds() -> Option<Vec<u64>> {
+/// Returns the seeds in `SEEDS`, if that variable is set.
+///
+/// # Panics
+/// The variable is not a list such as `3,10-19`.
+pub fn selected_seeds() -> Option<Vec<u64>> {
     let range = |text: &str| {
         let (first, last) = text.split_once('-').unwrap_or((text, text));
         first.parse::<u64>().unwrap()..=last.parse().unwrap()

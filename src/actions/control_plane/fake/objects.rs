@@ -19,6 +19,16 @@ impl Objects {
     pub(crate) fn is_empty(&self) -> bool {
         self.secrets.is_empty() && !self.has_admins
     }
+
+    pub(crate) fn secret_names(&self) -> BTreeSet<String> {
+        self.secrets.keys().cloned().collect()
+    }
+
+    /// Returns the objects of a member with wrong data: one Secret no longer has the value that was written.
+    pub(crate) fn corrupted(mut self) -> Self {
+        self.secrets.pop_first();
+        self
+    }
 }
 
 impl Programs {

@@ -4,6 +4,7 @@
 //! The simulation is strict: a process with a wrong member list exits, nothing restarts automatically, and [violations of safety
 //! invariants](Machines::violations) are recorded.
 
+mod answers;
 mod cluster;
 mod corruption;
 mod flags;
@@ -24,7 +25,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
-use self::programs::Declined;
+use self::answers::Declined;
+pub(crate) use self::corruption::DATA_DIR;
 pub(crate) use self::programs::Programs;
 use crate::actions::machines::{self, Hosts, SimulatedPrograms};
 
@@ -92,6 +94,7 @@ impl Programs {
 impl SimulatedPrograms for Programs {
     fn advance(&mut self, hosts: &Hosts, now: Instant) {
         self.catch_up(hosts, now);
+        self.send_databases(hosts);
     }
 
     fn picture(&self) -> String {

@@ -5,7 +5,7 @@ use host::HostError;
 
 use super::Restore;
 use super::notices::{LATEST, SKIPPED, now};
-use super::selection::{Candidates, Location, named};
+use super::selection::{Candidates, Location, Selected, Selection};
 use super::verification::Verified;
 use crate::actions::backup::message;
 
@@ -21,19 +21,19 @@ impl Restore<'_, '_> {
     ) -> Result<Verified, HostError> {
         let cluster = self.cluster.run_config.desired.name.to_string();
         let resource = self.requested.wanted.resource.as_deref();
-        let found = location.search(self.cluster.fleet, (&cluster, resource), snapshot).await;
-        let (found, snapshot) = found.map_err(|it| self.failed(&it))?;
+        let selection = location.select(self.cluster.fleet, (&cluster, resource), snapshot).await;
         // The host that could list a store also downloads from it.
-        let through = found.through.clone();
-        let Some(name) = &snapshot else {
-            let candidates = Candidates::of(found, location, &cluster, resource);
-            let candidates = candidates.map_err(|it| self.failed(&it))?;
-            return self.newest_intact(location, through.as_deref(), &candidates).await;
-        };
-        // A named snapshot may belong to any cluster. The planner checks its origin after verification.
-        match named(found, name).map_err(|it| self.failed(&it))? {
-            Some((key, manifest)) => self.listed(location, through.unwrap_or(key), &manifest).await,
-            None => self.unlisted(location, through.unwrap_or_default(), name).await,
+        let Selection { selected, through, .. } = selection.map_err(|why| self.failed(&why))?;
+        match selected {
+            Selected::Latest(candidates) => {
+                self.newest_intact(location, through.as_deref(), &candidates).await
+            }
+            Selected::Named { place, manifest } => {
+                self.listed(location, through.unwrap_or(place), &manifest).await
+            }
+            Selected::Unlisted(name) => {
+                self.unlisted(location, through.unwrap_or_default(), &name).await
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 //! A run converges [`Restore`] before it converges the cluster itself. `source` finds the snapshot: `local_file` uploads it, or
 //! `backup_snapshot` fetches the one that `selection` chooses, or `survivor` takes it from a member. `verification` has a host decrypt and
 //! verify it, and `secrets` checks which keys it needs. `notices` has the warnings of the plan and the apply.
-//! `confirmation` checks the snapshot for a plan that destroys the current data. `distribution` brings it to the other hosts.
+//! `confirmation` looks the source up for a plan. `distribution` brings it to the other hosts.
 
 mod backup_snapshot;
 mod clients;
@@ -31,6 +31,7 @@ use tfplugin::value::Secret;
 
 use self::clients::Client;
 pub use self::clients::ConnectFn;
+pub use self::confirmation::PlannedSnapshot;
 use super::EtcdCluster;
 use crate::actions::is_former;
 use crate::engine::World;

@@ -5,12 +5,10 @@ use std::time::SystemTime;
 
 use formats::backup::{Manifest, UnixSeconds, Upgrade};
 use formats::consumers::Consumers;
-use host::check_local_file;
 
-use super::local_file::manifest_of;
 use super::secrets::missing_keys;
-use super::selection::{Candidates, Location, age, named};
-use super::{Restore, RestoreRequest, Source};
+use super::selection::age;
+use super::{PlannedSnapshot, Restore};
 use crate::actions::host_state::Journal as _;
 use crate::engine::Fleet;
 use crate::engine::record::Claim;
@@ -26,7 +24,6 @@ pub(super) const SKIPPED: &str = "The restore skipped a damaged snapshot";
 pub(super) const UNREADABLE: &str = "Secrets in the snapshot cannot be decrypted";
 pub(super) const UNCERTAIN_KEYS: &str = "The keys of the Secrets in the snapshot cannot be checked";
 pub(super) const UNENCRYPTED: &str = "Secrets in the snapshot are not encrypted";
-const UNAVAILABLE: &str = "The snapshot to restore is not available yet";
 
 pub(super) fn now() -> UnixSeconds {
     time::OffsetDateTime::from(SystemTime::now()).unix_timestamp()
@@ -44,17 +41,6 @@ pub(super) fn before_upgrade(manifest: &Manifest) -> Vec<String> {
     manifest.before_upgrade.iter().map(line).collect()
 }
 
-/// The result of looking up a snapshot for a plan.
-#[derive(Debug)]
-pub struct Preview {
-    /// The paragraphs of each warning, with its title.
-    pub notices: Vec<(&'static str, Vec<String>)>,
-    /// True if the plan has found the data to restore.
-    pub is_found: bool,
-    /// The upgrade of Kubernetes before which the snapshot was taken.
-    pub upgrade: Option<Upgrade>,
-}
-
 impl Restore<'_, '_> {
     /// Adds paragraphs to the warning with this title. They are also logged at once, because Terraform shows warnings only when the
     /// apply has ended.
@@ -66,63 +52,22 @@ impl Restore<'_, '_> {
     }
 }
 
-impl RestoreRequest {
-    /// Looks up the snapshot for a plan, without locking a host or reading the snapshot's data. `claim` identifies the cluster.
-    pub async fn preview(&self, fleet: &Fleet, claim: &Claim) -> Preview {
-        let (manifest, latest) = match self.look_up(fleet, &claim.name).await {
-            Ok(found) => found,
-            Err(why) => {
-                let source = &self.wanted.source;
-                let line = format!(
-                    "The plan could not find {source}: {why}. The apply looks again, and stops before any change if the problem remains"
-                );
-                return Preview {
-                    notices: vec![(UNAVAILABLE, vec![line])],
-                    is_found: false,
-                    upgrade: None,
-                };
-            }
-        };
+impl PlannedSnapshot {
+    /// Returns the paragraphs of each warning of the plan, with its title. `claim` identifies the cluster.
+    pub async fn notices(self, fleet: &Fleet, claim: &Claim) -> Vec<(&'static str, Vec<String>)> {
+        let Some(manifest) = &self.manifest else { return Vec::new() };
         let mut unreadable = Vec::new();
-        if let Some(manifest) = manifest.as_ref().filter(|it| !it.encryption_keys.is_empty()) {
+        if !manifest.encryption_keys.is_empty() {
             let record = Consumers::name(claim);
-            let records = fleet.first(async |_, host| host.records(&[&record]).await).await;
-            let known = records.ok().and_then(|it| Consumers::of(&it, claim));
-            unreadable = missing_keys(manifest, &known.unwrap_or_default());
+            // A new host has no record.
+            let known = fleet.observe(async |_, host| host.records(&[&record]).await).await;
+            let known = known.into_values().flatten().filter_map(|it| Consumers::of(&it, claim));
+            unreadable = missing_keys(manifest, &Consumers(known.flat_map(|it| it.0).collect()));
         }
-        let undone = manifest.as_ref().map(before_upgrade).unwrap_or_default();
-        let notices = vec![
-            (PLANNED_LATEST, latest),
-            (PLANNED_UPGRADE, undone),
+        vec![
+            (PLANNED_UPGRADE, before_upgrade(manifest)),
             (PLANNED_UNREADABLE, unreadable),
-        ];
-        Preview { notices, is_found: true, upgrade: manifest.and_then(|it| it.before_upgrade) }
-    }
-
-    /// Returns the manifest of the snapshot if it has one, and the description of `latest` if the snapshot is not named.
-    pub(super) async fn look_up(
-        &self,
-        fleet: &Fleet,
-        cluster: &str,
-    ) -> Result<(Option<Manifest>, Vec<String>), String> {
-        let (location, snapshot) = match &self.source {
-            Source::Survivor => return Ok((None, Vec::new())),
-            Source::File(path) => {
-                check_local_file(path).await.map_err(|it| it.to_string())?;
-                return Ok((manifest_of(path).await?, Vec::new()));
-            }
-            Source::Directory { path, snapshot } => (Location::Directory(path), snapshot),
-            Source::Store { store, snapshot } => (Location::Store(store), snapshot),
-        };
-        let resource = self.wanted.resource.as_deref();
-        let (found, snapshot) =
-            location.search(fleet, (cluster, resource), snapshot.as_deref()).await?;
-        if let Some(name) = &snapshot {
-            return Ok((named(found, name)?.map(|it| it.1), Vec::new()));
-        }
-        let candidates = Candidates::of(found, location, cluster, resource)?;
-        let newest = candidates.verified.first().map(|it| it.1.clone());
-        let lines = newest.as_ref().map(|it| candidates.describe(it, now()));
-        Ok((newest, lines.unwrap_or_default()))
+            (PLANNED_LATEST, self.latest),
+        ]
     }
 }

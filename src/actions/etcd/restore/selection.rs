@@ -1,9 +1,10 @@
 //! Selection of a snapshot from the listing of a backup directory or an object store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use formats::backup::{
-    Compression, Manifest, ObjectStore, Selection, UnixSeconds, is_future, is_of, object, time_in,
+    Compression, Manifest, ObjectStore, Selection as Filter, UnixSeconds, is_future, is_of, object,
+    time_in,
 };
 use planner::etcd::restore::are_related;
 use planner::health::{CommonCause, Unusable};
@@ -26,10 +27,60 @@ pub(super) enum Location<'a> {
     Store(&'a ObjectStore),
 }
 
+/// The result of selecting a snapshot in a location.
+#[derive(Debug)]
+pub(super) struct Selection {
+    pub(super) selected: Selected,
+    /// The key of the host that could list the store, if the location is one.
+    pub(super) through: Option<String>,
+    /// The keys of the hosts that have each verified snapshot, by its name.
+    hosts: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// The meaning of `restore.snapshot`.
+#[derive(Debug)]
+pub(super) enum Selected {
+    /// The newest of these snapshots that is intact.
+    Latest(Candidates),
+    /// One snapshot, with the key of a host that has it or the name of the store.
+    Named { place: String, manifest: Box<Manifest> },
+    /// A file of this name, which has no manifest and may not exist.
+    Unlisted(String),
+}
+
+impl Selection {
+    pub(super) fn hosts_with(&self, snapshot: &str) -> BTreeSet<String> {
+        self.hosts.get(snapshot).cloned().unwrap_or_default()
+    }
+}
+
 impl Location<'_> {
-    /// Like [`Self::list`], and also returns `snapshot`, with the name that [`BEFORE_UPGRADE`] stands for. `resource` is as for
-    /// [`Candidates::of`].
-    pub(super) async fn search(
+    /// Selects the snapshot with this name, or else the newest ones of the cluster. `resource` is as for [`Candidates::of`].
+    pub(super) async fn select(
+        self,
+        fleet: &Fleet,
+        (cluster, resource): (&str, Option<&str>),
+        snapshot: Option<&str>,
+    ) -> Result<Selection, String> {
+        let (found, snapshot) = self.search(fleet, (cluster, resource), snapshot).await?;
+        let through = found.through.clone();
+        let mut hosts = BTreeMap::<_, BTreeSet<_>>::new();
+        for (key, manifest) in &found.snapshots {
+            hosts.entry(manifest.name.clone()).or_default().insert(key.clone());
+        }
+        let selected = match snapshot {
+            None => Selected::Latest(Candidates::of(found, self, cluster, resource)?),
+            // A named snapshot may belong to any cluster. Its origin is checked later.
+            Some(name) => match named(found, &name)? {
+                Some((place, manifest)) => Selected::Named { place, manifest: Box::new(manifest) },
+                None => Selected::Unlisted(name),
+            },
+        };
+        Ok(Selection { selected, through, hosts })
+    }
+
+    /// Like [`Self::list`], and also returns `snapshot`, with the name that [`BEFORE_UPGRADE`] stands for.
+    async fn search(
         self,
         fleet: &Fleet,
         (cluster, resource): (&str, Option<&str>),
@@ -56,12 +107,12 @@ impl Location<'_> {
         snapshot: Option<&str>,
     ) -> Result<Stored, String> {
         let store = match self {
-            Self::Directory(path) => return Ok(stored(fleet, path, Selection::default()).await),
+            Self::Directory(path) => return Ok(stored(fleet, path, Filter::default()).await),
             Self::Store(store) => store,
         };
         // The name of every snapshot begins with the name of its cluster, which never changes.
         let cluster = snapshot.and_then(|it| it.split('.').next()).unwrap_or(cluster);
-        let found = stored_in(fleet, store, Selection { cluster, ..Selection::default() }).await;
+        let found = stored_in(fleet, store, Filter { cluster, ..Filter::default() }).await;
         match found.through {
             Some(_) => Ok(found),
             None => Err(found.unreachable.into_values().map(|it| it.cause).collect()),
@@ -109,7 +160,7 @@ pub(super) struct Candidates {
 impl Candidates {
     /// Selects the snapshots of the cluster with the ID `resource`, or else those of a related cluster. A cluster that is being
     /// created has no ID, and selects by its name. Fails if there is no snapshot, or if they come from several clusters.
-    pub(super) fn of(
+    fn of(
         mut found: Stored,
         location: Location<'_>,
         cluster: &str,
@@ -180,7 +231,7 @@ impl Candidates {
 
 /// Finds the snapshot with this name, or with a data file of this name. Returns `None` if no manifest describes it, as for the file of
 /// another tool. Fails if it is a snapshot of a backup and is unusable.
-pub(super) fn named(found: Stored, name: &str) -> Result<Option<(String, Manifest)>, String> {
+fn named(found: Stored, name: &str) -> Result<Option<(String, Manifest)>, String> {
     let is_it = |it: &Manifest| it.name == name || it.file() == name || object(it) == name;
     if let Some(verified) = found.snapshots.into_iter().find(|it| is_it(&it.1)) {
         return Ok(Some(verified));

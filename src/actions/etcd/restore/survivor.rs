@@ -5,22 +5,52 @@ use std::collections::BTreeSet;
 use host::HostError;
 use host::messages::SaveSnapshotRequest;
 use host::messages::service_request::Action;
-use planner::etcd::restore::must_stop_survivors;
-use planner::etcd::{Exit, MemberId, Unit};
+use planner::etcd::restore::{Wanted, must_stop_survivors};
+use planner::etcd::{Evidence, Unit};
 
 use super::Restore;
 use super::verification::Verified;
-use crate::actions::etcd::hashes::compare;
+use crate::actions::etcd::ObservedHosts;
+use crate::actions::etcd::round::Round;
 use crate::engine::most_severe;
 
 /// The reason why the provider does not choose among the survivors.
 const DISAGREEMENT: &str = "the members have different data, and no majority shows which is correct. Set `restore.member` to the member whose data to keep";
+/// The reason why the provider does not use the only survivors.
+const ONLY_OUTVOTED: &str = "the data of every surviving member differed from that of a majority. Restore a snapshot, or set `restore.member` to keep that data all the same";
+
+/// Returns the keys of the hosts whose data a restore may keep: the chosen member, or else all that no majority has outvoted.
+///
+/// # Errors
+/// Returns the reason why the user must choose.
+pub(super) fn candidates(
+    wanted: &Wanted,
+    hosts: ObservedHosts<'_>,
+    round: &Round,
+    evidence: &Evidence,
+) -> Result<BTreeSet<String>, String> {
+    let mut holders = hosts.holders();
+    if let Some(member) = &wanted.member {
+        holders.retain(|key| key == member.as_str());
+        return Ok(holders);
+    }
+    let candidates = &holders - &hosts.outvoted(round, evidence).ok_or(DISAGREEMENT)?;
+    if candidates.is_empty() && !holders.is_empty() {
+        return Err(ONLY_OUTVOTED.to_owned());
+    }
+    Ok(candidates)
+}
 
 impl Restore<'_, '_> {
     /// Takes and verifies a snapshot of the member that the user has chosen, or else of the one with the most recent correct data.
     pub(super) async fn snapshot_survivor(&mut self) -> Result<Verified, HostError> {
-        let candidates = self.candidates().await?;
+        if self.requested.wanted.member.is_none() {
+            self.cluster.compare_members().await;
+        }
         let (cluster, wanted) = (&self.cluster, &self.requested.wanted);
+        let candidates =
+            candidates(wanted, cluster.observed_hosts(), &cluster.round, &cluster.evidence);
+        let candidates = candidates.map_err(|why| self.failed(&why))?;
         let observed = cluster.assemble();
         // A member that has restarted without a quorum answers no client (`ReadyNotify` in etcd's `embed/serve.go`). It may still have
         // more recent data than the members that answer.
@@ -39,47 +69,13 @@ impl Restore<'_, '_> {
         self.verify_staged(key.clone(), saved.map(|()| format!("{dir}/survivor.db")), None).await
     }
 
-    /// Returns the fleet keys of the hosts that have data of the cluster.
-    fn holders(&self) -> BTreeSet<String> {
-        let all = self.cluster.observations.iter();
-        let holders = all.filter(|(_, it)| it.facts.is_ours() && it.facts.has_member_data());
-        holders.map(|it| it.0.clone()).collect()
-    }
-
-    /// Returns the hosts whose data may be kept. Fails if their data differs and no majority agrees.
-    async fn candidates(&self) -> Result<BTreeSet<String>, HostError> {
-        let (cluster, mut holders) = (&self.cluster, self.holders());
-        if let Some(member) = &self.requested.wanted.member {
-            holders.retain(|it| it == member.as_str());
-            return Ok(holders);
-        }
-        let answers: Vec<_> = cluster.round.voters().map(|it| it.1).collect();
-        let observed = cluster.assemble();
-        let voters = observed.last_voters.len().max(answers.len());
-        let minority = compare(&answers).await.minority(voters);
-        let minority = minority.ok_or_else(|| self.failed(DISAGREEMENT))?;
-        let disagrees = |key: &String| {
-            let exit = cluster.observations[key].facts.exit.as_ref();
-            !cluster.round.has(key) && exit.is_some_and(Exit::is_disagreement)
-        };
-        if observed.cluster.is_none() && holders.iter().any(disagrees) {
-            return Err(self.failed(DISAGREEMENT));
-        }
-        let is_outvoted = |key: &String| {
-            let holds = |it: &MemberId| cluster.observations[key].holds(*it);
-            disagrees(key) || minority.iter().any(holds)
-        };
-        holders.retain(|it| !is_outvoted(it));
-        Ok(holders)
-    }
-
     /// Stops all members, and uses the database with the highest revision among the `candidates`.
     async fn snapshot_stopped_survivor(
         &mut self,
         candidates: &BTreeSet<String>,
     ) -> Result<Verified, HostError> {
         // The database is copied without the WAL, so etcd needs a graceful stop to commit its last writes.
-        let mut members = self.holders();
+        let mut members = self.cluster.observed_hosts().holders();
         members.retain(|it| self.cluster.observations[it].facts.unit != Unit::Absent);
         self.cluster.stop(&members, Action::Stop).await?;
         let (dir, layouts) = (self.staging_dir(), &self.cluster.layouts);

@@ -1,9 +1,11 @@
 //! Members whose data differs. The member on the first host is the leader.
 
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
+use super::destroyed_machines::config;
 use super::health::{findings, healthy};
-use super::{HOSTS, Machines, Scenario, scenario, spec};
+use super::{HOSTS, Machines, Scenario, new_engine, scenario, spec};
+use crate::actions::etcd::fake::Programs;
 use crate::tests::fake_engine::scenarios;
 
 fn corrupt_leader(machines: &Machines) {
@@ -94,7 +96,7 @@ async fn lets_operator_choose_without_majority() {
         config["restore"] =
             json!({"generation": 1, "from": "survivor", "discard_current_data": true});
         let error = terraform.apply(&machines, Some(&config)).await.unwrap_err();
-        assert!(error.contains("Set `restore.member`"), "{error}");
+        assert!(error.contains("the `member` whose data to keep"), "{error}");
 
         config["restore"] = json!({"generation": 1, "from": "survivor", "member": "b"});
         terraform.apply(&machines, Some(&config)).await.unwrap();
@@ -111,4 +113,39 @@ async fn restores_from_majority() {
     let restore = json!({"generation": 1, "from": "survivor", "discard_current_data": true});
     terraform.apply(&machines, Some(&spec("a1 b2 c3", json!({"restore": restore})))).await.unwrap();
     assert_eq!(survivors(&machines), [HOSTS[1]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reports_member_that_lags() {
+    let (machines, terraform) = healthy().await;
+    Programs::skip_write(machines.host(HOSTS[2]));
+    let found = findings(&machines, &terraform).await;
+    assert!(
+        found.contains("c: the member's data differs") && found.lines().count() == 1,
+        "{found}"
+    );
+}
+
+/// The follower has copied the leader before anybody compared them, and etcd raises no alarm.
+#[tokio::test(start_paused = true)]
+async fn keeps_machine_of_only_witness() {
+    let (machines, mut terraform) = (Machines::new(&HOSTS), new_engine());
+    terraform.apply(&machines, Some(&config("a1 b2 c3", &Json::Null))).await.unwrap();
+    corrupt_leader(&machines);
+    Programs::fall_far_behind(machines.host(HOSTS[2]));
+    let error = terraform.plan_only(&machines, &config("a1 b? c3", &Json::Null)).await.unwrap_err();
+    assert!(error.contains("different data (a and c against b)"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn resumes_no_member_during_dispute() {
+    let (machines, mut terraform) = healthy().await;
+    machines.host(HOSTS[2]).crash("etcd-prod.service");
+    machines.host(HOSTS[2]).disable("etcd-prod.service");
+    corrupt_leader(&machines);
+    raise_alarm(&machines);
+    let before = machines.changes().len();
+    let error = terraform.apply(&machines, Some(&spec("a1 b2 c3", json!({})))).await.unwrap_err();
+    assert!(error.contains("different data (a against b)"), "{error}");
+    assert!(!machines.changes()[before..].iter().any(|it| it.contains("etcd-prod.service")));
 }

@@ -11,7 +11,7 @@ use super::{HOSTS, Machines, Terraform, new_engine, spec};
 const CONTENT: &[u8] = b"a snapshot";
 
 /// Builds a configuration in which each machine has its address as its ID. `?` is a machine that does not exist yet.
-fn config(members: &str, restore: &Json) -> Json {
+pub(super) fn config(members: &str, restore: &Json) -> Json {
     let mut config = spec(&members.replace('?', "6"), json!({"restore": restore}));
     for entry in members.split(' ') {
         let member = &mut config["members"][&entry[..1]];
@@ -78,14 +78,18 @@ async fn refuses_source_that_does_not_outlast_machines() {
     );
     put(&machines, 0, "/sealed", &manifest.clone().encrypted_to(vec!["age1x".to_owned()]));
     for (members, source, expected) in [
-        ("a? b? c?", json!({"directory": "/srv"}), "no reachable host has a verified snapshot"),
-        ("a1 d? e?", json!({"directory": "/srv"}), "no reachable host has a verified snapshot"),
-        ("a1", json!({"directory": "/srv"}), "no reachable host has a verified snapshot"),
-        ("a1 d? e?", json!({"directory": "/srv", "snapshot": "x.db"}), "no host that remains"),
+        ("a? b? c?", json!({"directory": "/srv"}), "which is only on b"),
+        ("a1 d? e?", json!({"directory": "/srv"}), "which is only on b"),
+        ("a1", json!({"directory": "/srv"}), "which is only on b"),
+        ("a1 d? e?", json!({"directory": "/srv", "snapshot": "x.db"}), "it has no manifest there"),
         ("a1 d? e?", json!({"directory": "/other"}), "was taken with etcd 3.5.33"),
         ("a1 d? e?", json!({"directory": "/sealed"}), "is not the private key of age1x"),
-        ("a? b? c?", json!({"from": "survivor"}), "No member would be left"),
-        ("a1 b? c?", json!({"from": "survivor", "member": "b"}), "No member would be left"),
+        ("a? b? c?", json!({"from": "survivor"}), "no member would be left"),
+        (
+            "a1 b? c?",
+            json!({"from": "survivor", "member": "b"}),
+            "The machine of b will be a new one",
+        ),
         ("a? b? c?", json!({"file": "/does/not/exist"}), "No such file"),
         ("a? b? c?", json!({"file": file}), "the file is damaged"),
         ("a? b? c?", json!({"file": "?"}), "is not known yet"),
@@ -100,6 +104,15 @@ async fn refuses_source_that_does_not_outlast_machines() {
     let unconfirmed = config("b2 d? e?", &json!({"generation": 1, "directory": "/srv"}));
     let error = terraform.plan_only(&machines, &unconfirmed).await.unwrap_err();
     assert!(error.contains("discard_current_data"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn warns_of_snapshot_of_other_minor_version() {
+    let (machines, terraform, manifest) = cluster().await;
+    put(&machines, 0, "/srv", &Manifest { etcd_version: "3.7.1".to_owned(), ..manifest });
+    let config = config("a1 b2 c3", &restore(json!({"directory": "/srv"})));
+    let warnings = terraform.plan_warnings(&machines, &config).await;
+    assert!(warnings.contains("expected to fail") && warnings.contains("etcd 3.7.1"), "{warnings}");
 }
 
 #[tokio::test(start_paused = true)]

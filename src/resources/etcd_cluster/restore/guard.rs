@@ -1,130 +1,98 @@
-//! The check of a restore that takes the place of the quorum, because Terraform destroys the machines with the current data.
+//! The plan's guard for a restore: Terraform must not destroy the machines with the current data unless the source outlasts them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use host::Target;
-use planner::etcd::restore::Refusal;
-use tfplugin::api::Planning;
+use planner::etcd::Version;
+use planner::name::List;
 use tfplugin::diagnostics::Diagnostic;
-use tfplugin::model::Typed as _;
 use tfplugin::path::Path;
-use tokio::time::timeout;
 
-use super::warnings::LOOKUP_TIMEOUT;
-use super::{explain, has_usable_quorum, request};
-use crate::actions::etcd::{RestoreRequest, RunConfig, Source};
-use crate::actions::{Recorded, is_former, record_name};
-use crate::provider::{Client, Unresolved};
-use crate::resources::etcd_cluster::model::{EtcdClusterModel, keys, members};
-use crate::resources::etcd_cluster::{EtcdCluster, replacement};
-use crate::shared::fleet::{RunInputs, fleet};
-use crate::shared::host::target;
-use crate::shared::host_resource::instances::gone_machines;
-use crate::shared::host_resource::{HostResource as _, OnHosts, Tolerance};
+use crate::actions::etcd::{PlannedSnapshot, RestoreRequest, RunConfig};
+use crate::resources::etcd_cluster::doomed::Doomed;
+use crate::resources::etcd_cluster::replacement;
+use crate::shared::host_resource::Tolerance;
 
 const ADVICE: &str = "Restore from a `store`, or copy a snapshot and its manifest to this machine and set `restore.file`. To keep all data instead, remove `restore`, and replace one machine in each apply.";
 
-/// Refuses the plan unless enough members remain for a quorum, or the data to restore outlasts the machines.
-pub(super) async fn check_source(
-    client: &Client,
-    change: &Planning<OnHosts<EtcdCluster>>,
-) -> Option<Diagnostic> {
-    let (prior, planned, private) =
-        (&change.prior.as_ref()?.state, &change.planned, &change.private);
-    let tolerance = replacement::tolerance(prior, planned, private);
-    let excess = tolerance.excess::<EtcdCluster>(prior, planned)?;
-    let refuse = |why: String| {
-        let error = Diagnostic::error(replacement::TITLE, format!("{excess} {why}."));
+impl Doomed {
+    /// Returns the error for a source that counts as missing, if the machines are more than may fail.
+    pub(super) fn refuse(&self, why: &str) -> Option<Diagnostic> {
+        let error =
+            Diagnostic::error(replacement::TITLE, format!("{} {why}.", self.excess.as_ref()?));
         Some(error.at(Path::root("restore")).hint(ADVICE).hint(Tolerance::HINT))
-    };
-    let id = prior.id.or_default();
-    let version = planned.version.known().and_then(|it| it.parse().ok());
-    let inputs = EtcdCluster::resolve(client, prior, None, private, &id);
-    let (request, version, inputs) = match (request(Some(prior), planned, Some(&id), client), version, inputs) {
-        (Ok(Some(request)), Some(version), Ok(inputs)) => (request, version, inputs),
-        (Err(Unresolved::Invalid(error)), ..) | (.., Err(Unresolved::Invalid(error))) => {
-            return Some(error);
+    }
+
+    /// Refuses a generation to whose data the hosts have already switched. It is not restored again, so it replaces no quorum.
+    pub(crate) fn refuse_restored(&self, generation: u64) -> Option<Diagnostic> {
+        // The interrupted apply has replaced the machines already, and this one finishes its restore.
+        if self.are_successors_known && self.with_data.is_empty() {
+            return None;
         }
-        _ => return refuse("The plan cannot check the restore, because `restore`, `version` or the provider block is not known yet".to_owned()),
-    };
-    let wanted = &request.wanted;
-    // The hosts have switched to the restored data already.
-    if wanted.generation <= private.restored {
-        return None;
+        let detail = format!(
+            "{} The hosts have already switched to the data of generation {generation}, and no generation is restored twice.",
+            self.excess.as_ref()?
+        );
+        let advice = format!(
+            "Finish the interrupted restore first, without replacing a machine. To restore again, raise `restore.generation` to {}.",
+            generation + 1
+        );
+        let error = Diagnostic::error(replacement::TITLE, detail).at(super::at("generation"));
+        Some(error.hint(&advice).hint(Tolerance::HINT))
     }
-    if has_usable_quorum(private, wanted) && !wanted.discards {
-        return Some(explain(&Refusal::HasQuorum));
+
+    /// Returns an error if the member whose data to keep is on a gone machine, or is not a member yet.
+    pub(crate) fn refuse_member(&self, member: &str, members: &[&str]) -> Option<Diagnostic> {
+        let is_missing =
+            self.gone.contains(member) || !self.gone.is_empty() && !members.contains(&member);
+        let detail = format!(
+            "The machine of {member} will be a new one, so it will have no data to restore from."
+        );
+        let error = Diagnostic::error("The member to restore from is replaced", detail);
+        is_missing.then(|| {
+            error
+                .at(super::at("member"))
+                .hint("Set `restore.member` to a member whose machine stays.")
+        })
     }
-    let gone = gone_machines::<EtcdCluster>(Some(prior), planned);
-    if request.source == Source::Survivor {
-        let is_chosen = |key: &str| wanted.member.as_ref().is_none_or(|it| it.as_str() == key);
-        let is_lost = |key: &str| {
-            [&gone, &tolerance.empty, &tolerance.unreachable].iter().any(|it| it.contains(key))
-        };
-        let has_survivor = keys(prior).into_iter().any(|it| is_chosen(it) && !is_lost(it));
-        return if has_survivor {
-            None
+
+    /// Returns an error if only gone machines have the snapshot, and a warning if only they and leaving machines have it. The apply
+    /// would fail, or would take an older snapshot for `latest`.
+    pub(crate) fn check_hosts_of(&self, snapshot: &PlannedSnapshot) -> Option<Diagnostic> {
+        let name = &snapshot.manifest.as_ref()?.name;
+        if snapshot.hosts.is_empty() || !snapshot.hosts.is_subset(&(&self.gone | &self.leaving)) {
+            return None;
+        }
+        let hosts = Vec::from_iter(&snapshot.hosts);
+        let place =
+            format!("The restore selects the snapshot {name}, which is only on {}.", List(&hosts));
+        let diagnostic = if snapshot.hosts.is_subset(&self.gone) {
+            let detail =
+                format!("{place} Terraform may destroy these machines before the provider runs.");
+            Diagnostic::error("The snapshot to restore would be destroyed", detail)
         } else {
-            refuse("No member would be left to restore from".to_owned())
+            let detail = format!(
+                "{place} If Terraform destroys these machines first, the apply fails or restores an older snapshot."
+            );
+            Diagnostic::warning("The machines with the snapshot must keep running", detail)
         };
+        Some(diagnostic.at(super::at("snapshot")).hint(
+            "Copy that snapshot and its manifest to this machine and set `restore.file`, or set `restore.snapshot` to a snapshot on a machine that stays.",
+        ))
     }
-    let RunInputs { run_config, mut targets, .. } = inputs;
-    targets.retain(|key, _| !is_former(key));
-    let hosts = hosts_to_ask(client, planned, &request, &targets, &gone);
-    let hosts = fleet(client, hosts, &run_config.own);
-    let lookup = request.confirm(&hosts, &run_config.desired.name, version);
-    let why = match timeout(LOOKUP_TIMEOUT, Box::pin(lookup)).await {
-        Ok(found) => found.err()?,
-        Err(_) => format!("the hosts did not answer within {} s", LOOKUP_TIMEOUT.as_secs()),
-    };
-    // The plan during the apply knows all values, and may have no host left through which to reach a store.
-    targets.retain(|key, _| {
-        gone.contains(key) && !tolerance.unreachable.contains(key) && !tolerance.empty.contains(key)
-    });
-    if planned.members.encode().is_wholly_known()
-        && !are_unchanged(client, targets, &run_config).await
-    {
-        return None;
-    }
-    refuse(format!("The plan did not find {} in a place that outlasts them: {why}", wanted.source))
 }
 
-/// Returns the hosts that can show that the snapshot stays: any host for a store, and the machines that remain for a directory.
-fn hosts_to_ask(
-    client: &Client,
-    planned: &EtcdClusterModel,
+/// Checks a snapshot that must take the place of the quorum, as far as that is possible without unpacking it.
+///
+/// # Errors
+/// Returns the reason why the snapshot is not known to be usable.
+pub(super) async fn confirm(
     request: &RestoreRequest,
-    current: &BTreeMap<String, Target>,
-    gone: &BTreeSet<String>,
-) -> BTreeMap<String, Target> {
-    let mut hosts = current.clone();
-    hosts.retain(|key, _| matches!(request.source, Source::Store { .. }) || !gone.contains(key));
-    for (key, member) in members(planned).filter(|(_, it)| it.host.encode().is_wholly_known()) {
-        let path = Path::root("members").key(key).attribute("host");
-        let new = member.host.known().and_then(|it| target(it, key, &path, client, None).ok());
-        if let Some(new) = new.filter(|new| !current.values().any(|it| it.is_same_location(new))) {
-            let key = if hosts.contains_key(key) {
-                format!("the new host of {key}")
-            } else {
-                key.clone()
-            };
-            hosts.insert(key, new);
-        }
-    }
-    hosts
-}
-
-/// Returns true if all these hosts answer, and still have the cluster's record.
-async fn are_unchanged(
-    client: &Client,
-    targets: BTreeMap<String, Target>,
+    snapshot: &PlannedSnapshot,
     run_config: &RunConfig,
-) -> bool {
-    let (hosts, claim) = (fleet(client, targets, &run_config.own), &run_config.own.claim);
-    let asked = hosts.observe(async |_, host| {
-        let records = host.records(&[&record_name(claim)]).await?;
-        Ok(Recorded::of(&records, claim).record().is_some())
-    });
-    let answers = timeout(LOOKUP_TIMEOUT, asked).await;
-    answers.is_ok_and(|all| all.values().all(|it| matches!(it, Ok(true))))
+    version: Option<Version>,
+) -> Result<(), String> {
+    let manifest = snapshot.manifest.as_ref().ok_or(
+        "it has no manifest there, and only an apply can check such a file. Restore it first, and replace the machines later",
+    )?;
+    let version = version.ok_or("`version` is not known yet")?;
+    request.check_manifest(manifest, &run_config.desired.name, version)?;
+    request.check_content(manifest).await
 }

@@ -40,8 +40,6 @@ pub(super) struct Cloud {
     /// The ID of each machine.
     ids: BTreeMap<Machine, String>,
     created: usize,
-    /// True if the current apply has destroyed a machine that was in use.
-    pub(super) has_destroyed: bool,
 }
 
 impl Cloud {
@@ -55,14 +53,15 @@ impl Cloud {
         host
     }
 
-    /// Destroys the machines that have left the configuration, and then creates the new ones.
-    pub(super) fn apply(&mut self, config: &Config, machines: &Machines) {
+    /// Destroys the machines that have left the configuration, and then creates the new ones. Returns true if a destroyed machine was
+    /// in use.
+    pub(super) fn apply(&mut self, config: &Config, machines: &Machines) -> bool {
         let wanted = config.machines();
         let leaves = |it: &Machine| !wanted.contains(it) && !config.kept.contains(it);
-        self.has_destroyed = false;
+        let mut has_destroyed = false;
         for (machine, _) in self.ids.extract_if(.., |it, _| leaves(it)) {
             let host = machines.host(&address(machine));
-            self.has_destroyed |= !host.processes().is_empty();
+            has_destroyed |= !host.processes().is_empty();
             host.rebuild("destroyed");
             switch_off(host);
         }
@@ -75,10 +74,11 @@ impl Cloud {
             });
         }
         machines.programs().done("replace machines");
-        if self.has_destroyed {
+        if has_destroyed {
             // The checks after the step decide whether anything was lost.
             machines.forgive();
         }
+        has_destroyed
     }
 }
 
@@ -139,7 +139,9 @@ impl Hazards for InMemory {
         let hosts = machines.iter().map(|it| self.workspace.machines.host(&address(*it)));
         let files: Vec<_> = hosts.flat_map(|it| it.files_below("/srv/etcd").into_keys()).collect();
         let all = self.with_stack(|it| it.snapshots.clone());
-        all.into_iter().rfind(|it| files.contains(&format!("{}.json", it.0))).map(|it| it.1)
+        all.into_iter()
+            .rfind(|it| files.contains(&format!("{}.json", it.name)))
+            .map(|it| it.secrets)
     }
 
     fn maintain_meanwhile(&mut self, machine: Option<Machine>) {

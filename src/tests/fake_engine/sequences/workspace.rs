@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::OptionFuture;
-use serde_json::json;
+use serde_json::{Map, Value as Json, json};
 use testkit::hosts::FakeHost;
-use testkit::sequences::{Config, Error, Resource};
-use tfplugin::api::Saved;
+use testkit::sequences::{Config, Error, IDENTITY, MACHINES, Machine, Resource};
+use tfplugin::api::{Saved, erase_resource};
 use tfplugin::value::Datum;
 use tokio_util::sync::CancellationToken;
 
@@ -15,8 +15,30 @@ use super::address;
 use super::hazards::{Cloud, Maintenance};
 use crate::actions::fake_stack::Machines;
 use crate::provider::Client;
+use crate::resources::control_plane::ControlPlane;
+use crate::resources::etcd_backup::EtcdBackup;
+use crate::resources::etcd_cluster::EtcdCluster;
+use crate::shared::host_resource::OnHosts;
 use crate::shared::host_resource::forecast::EXPECTED_FAILURE;
 use crate::tests::fake_engine::{Terraform, cancellable};
+
+/// The arguments of the three resources.
+pub(super) trait Configuration {
+    /// Returns the arguments of a resource, without its reference to etcd.
+    fn arguments(&self, resource: Resource, workspace: &Workspace) -> Json;
+}
+
+impl Configuration for Config {
+    fn arguments(&self, resource: Resource, workspace: &Workspace) -> Json {
+        self.arguments(resource, |machine| {
+            let host_key = workspace.machines.host(&address(machine)).host_key();
+            // Without `host_key`, the provider pins the first key that it sees.
+            let is_original = host_key == FakeHost::new(&address(machine)).host_key();
+            let host = json!({"address": address(machine), "host_key": (!is_original).then_some(host_key)});
+            workspace.cloud.as_ref().map_or(host.clone(), |it| it.host(self, machine, host))
+        })
+    }
+}
 
 /// The three resources of one configuration.
 #[derive(Clone)]
@@ -31,24 +53,55 @@ pub(super) struct Workspace {
     pub(super) must_succeed: BTreeSet<Resource>,
     /// The errors that have broken that promise.
     pub(super) surprises: Vec<String>,
+    /// The warnings of the last plan of etcd.
+    pub(super) etcd_warnings: String,
+    /// True if the current apply has destroyed a machine that was in use.
+    pub(super) has_destroyed: bool,
 }
 
 impl Workspace {
+    /// Creates empty machines and an empty state.
+    pub(super) fn new() -> Self {
+        let mut files =
+            Vec::from(["3.6.16", "3.7.1"].map(|it| format!("etcd-v{it}-linux-amd64.tar.gz")));
+        for binary in ["kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
+            files.extend(["1.34.4", "1.35.4"].map(|it| format!("v{it}/bin/linux/amd64/{binary}")));
+        }
+        let checksums: Map<_, _> =
+            files.into_iter().map(|it| (it, Json::from("a".repeat(64)))).collect();
+        let provider = json!({
+            "artifacts": {"checksums": checksums}, "recovery_identity": IDENTITY,
+            "object_stores": {"s": {"s3": {"bucket": "b", "access_key": "x", "secret_key": "y"}}},
+        });
+        let resources = [
+            (Resource::Etcd, erase_resource(OnHosts(EtcdCluster))),
+            (Resource::Backup, erase_resource(OnHosts(EtcdBackup))),
+            (Resource::ControlPlane, erase_resource(OnHosts(ControlPlane))),
+        ];
+        let resources = resources.map(|(name, it)| (name, Terraform::new(it, provider.clone())));
+        let addresses: Vec<_> = (1..=MACHINES).map(|it| address(Machine(it))).collect();
+        let machines = Machines::new(&addresses.iter().map(String::as_str).collect::<Vec<_>>());
+        machines.programs().kubernetes.skips_delays = true;
+        Self {
+            machines,
+            resources: resources.into(),
+            cloud: None,
+            maintenance: None,
+            must_succeed: BTreeSet::new(),
+            surprises: Vec::new(),
+            etcd_warnings: String::new(),
+            has_destroyed: false,
+        }
+    }
+
     /// Returns the configuration of a resource, with `access` of this state or plan of etcd.
     pub(super) fn config(
         &self,
-        config: &Config,
+        config: &impl Configuration,
         resource: Resource,
         etcd: Option<&Saved>,
     ) -> Datum {
-        let host = |machine| {
-            let host_key = self.machines.host(&address(machine)).host_key();
-            // Without `host_key`, the provider pins the first key that it sees.
-            let is_original = host_key == FakeHost::new(&address(machine)).host_key();
-            let host = json!({"address": address(machine), "host_key": (!is_original).then_some(host_key)});
-            self.cloud.as_ref().map_or(host.clone(), |it| it.host(config, machine, host))
-        };
-        let mut arguments = self.resources[&resource].config(&config.arguments(resource, host));
+        let mut arguments = self.resources[&resource].config(&config.arguments(resource, self));
         if let (Datum::Map(all), Some(name)) = (&mut arguments, resource.etcd_attribute()) {
             all.insert(name.to_owned(), etcd.unwrap().state.get("access").unwrap().clone());
         }
@@ -63,7 +116,7 @@ impl Workspace {
     pub(super) async fn plan(
         &mut self,
         client: &Client,
-        config: &Config,
+        config: &impl Configuration,
         target: Option<Resource>,
     ) -> Result<BTreeMap<Resource, Saved>, Error> {
         let mut plans = BTreeMap::new();
@@ -83,6 +136,9 @@ impl Workspace {
             if terraform.stored.is_some() && !has_warned {
                 self.must_succeed.insert(resource);
             }
+            if resource == Resource::Etcd {
+                self.etcd_warnings = warnings;
+            }
             plans.insert(resource, planned);
         }
         plans.retain(|resource, planned| self.state(*resource) != Some(&planned.state));
@@ -101,17 +157,17 @@ impl Workspace {
             Err(error) => return vec![error],
         };
         if let Some(cloud) = &mut self.cloud {
-            cloud.apply(config, &self.machines);
+            self.has_destroyed = cloud.apply(config, &self.machines);
         }
         let machines = Arc::clone(&self.machines);
         let maintenance = OptionFuture::from(self.maintenance.take().map(|it| it.start(&machines)));
         tokio::join!(maintenance, self.apply_plans(&client, config, plans, cancelled)).1
     }
 
-    async fn apply_plans(
+    pub(super) async fn apply_plans(
         &mut self,
         client: &Client,
-        config: &Config,
+        config: &impl Configuration,
         plans: BTreeMap<Resource, Saved>,
         cancelled: &CancellationToken,
     ) -> Vec<Error> {
@@ -122,7 +178,7 @@ impl Workspace {
             }
             let etcd = self.resources[&Resource::Etcd].stored.as_ref();
             let arguments = self.config(config, resource, etcd);
-            let has_destroyed = self.cloud.as_ref().is_some_and(|it| it.has_destroyed);
+            let has_destroyed = self.has_destroyed;
             let terraform = self.resources.get_mut(&resource).unwrap();
             let applied = async {
                 // Terraform plans again with the values that are known by now.

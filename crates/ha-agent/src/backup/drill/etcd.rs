@@ -153,11 +153,15 @@ async fn compare(api: &Api, manifest: &Manifest) -> Result<(), AgentError> {
     let Some(expected) = manifest.key_value_hash else { return Ok(()) };
     let mut hashed = api.hash(*revision).await.map_err(query_failed)?;
     // The member compacted its history between the snapshot and the hash. The same compaction makes the hashes comparable.
-    if hashed.1 < expected.compact_revision && expected.compact_revision > 0 {
+    if hashed.compact_revision < expected.compact_revision && expected.compact_revision > 0 {
         api.compact(expected.compact_revision.unsigned_abs()).await.map_err(query_failed)?;
         hashed = api.hash(*revision).await.map_err(query_failed)?;
     }
-    compare_hashes(name, expected, KeyValueHash { hash: hashed.0, compact_revision: hashed.1 })
+    compare_hashes(
+        name,
+        expected,
+        KeyValueHash { hash: hashed.hash, compact_revision: hashed.compact_revision },
+    )
 }
 
 fn compare_hashes(

@@ -8,6 +8,7 @@
 mod bugs;
 mod faults;
 mod perform;
+mod records;
 mod replacements;
 mod world;
 
@@ -172,6 +173,7 @@ fn run(
     planner: Planner,
 ) -> Result<End, String> {
     world.failed.clear();
+    world.has_upgrade_snapshot = false;
     let mut at_plan = Some(world.observe());
     let mut approved = BTreeSet::new();
     let mut last: Option<Step> = None;

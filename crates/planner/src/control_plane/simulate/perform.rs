@@ -45,6 +45,7 @@ impl World {
                 }
             }
             Step::ShareKeyring { .. } | Step::RotateKeys { .. } => unreachable!("no spec rotates"),
+            Step::FollowRestore { .. } => unreachable!("etcd is never restored"),
             Step::UpdateProxy { .. } => unreachable!("every spec has the direct route"),
             Step::Recover { .. }
             | Step::RecordMinor { .. }
@@ -120,44 +121,6 @@ impl World {
             Step::Destroy { .. } => return Err("no user asked to destroy".to_owned()),
         }
         Ok(())
-    }
-
-    /// Returns the keys of a reachable host, or generates new keys if no reachable host has any.
-    fn keys(&mut self) -> KeysId {
-        let visible = (0..self.machines.len()).filter(|at| self.is_visible(*at));
-        let mut ours: Vec<_> = visible.filter(|at| self.is_ours(*at)).collect();
-        ours.sort_by_key(|at| !self.machines[*at].facts.is_begun);
-        let keys = ours.into_iter().find_map(|at| self.machines[at].facts.keys.clone());
-        keys.unwrap_or_else(|| KeysId(self.id().to_string()))
-    }
-
-    /// Performs the steps that restore keys from a recovery bundle, store or remove a bundle, or record the minor version.
-    fn keep(&mut self, step: &Step, seen: impl Fn(&Self, &[Name]) -> Vec<usize>) {
-        match step {
-            Step::Recover { hosts } => {
-                for at in seen(self, hosts) {
-                    self.machines[at].facts.keys.clone_from(&self.recovery);
-                }
-            }
-            Step::StoreBundle { from, hosts } => {
-                let from = from.as_ref().map(|it| self.machines[self.at(it)].facts.bundle.clone());
-                let bundle = from.unwrap_or_else(|| StoredBundle::Current(self.id().to_string()));
-                for at in seen(self, hosts) {
-                    self.machines[at].facts.bundle = bundle.clone();
-                }
-            }
-            Step::RecordMinor { hosts, minor, .. } => {
-                for at in seen(self, hosts) {
-                    self.machines[at].facts.minors.recorded = Some(*minor);
-                }
-            }
-            Step::ForgetBundle { hosts } => {
-                for at in seen(self, hosts) {
-                    self.machines[at].facts.bundle = StoredBundle::Absent;
-                }
-            }
-            _ => {}
-        }
     }
 
     fn note_start(&mut self, at: usize) {

@@ -53,6 +53,7 @@ pub(super) struct Machine {
 pub(super) type Locations = BTreeMap<u8, usize>;
 
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct World {
     pub(super) machines: Vec<Machine>,
     pub(super) locations: Locations,
@@ -81,6 +82,8 @@ pub(super) struct World {
     /// The API server settings that the state remembers for each pair of node key and machine.
     pub(super) last: BTreeMap<(u8, usize), Conf>,
     pub(super) failed: BTreeSet<u8>,
+    /// True if this run has taken the snapshot before an upgrade.
+    pub(super) has_upgrade_snapshot: bool,
     ids: u64,
 }
 
@@ -150,6 +153,7 @@ impl World {
             leaderless: [0; 2],
             last: BTreeMap::new(),
             failed: BTreeSet::new(),
+            has_upgrade_snapshot: false,
             ids: 100,
         }
     }
@@ -361,6 +365,7 @@ impl World {
             data: if self.data.is_some() { Data::Present } else { Data::Absent },
             leaders: can_ask.then_some(Leaders { controller_manager, scheduler }),
             cutover: None,
+            has_upgrade_snapshot: self.has_upgrade_snapshot,
             has_admins: can_ask.then_some(self.has_admins),
             recovery: self.recovery.clone(),
             failed: self.failed.iter().map(|it| (key_name(*it), None)).collect(),

@@ -68,7 +68,7 @@ pub fn next(desired: &Desired, wanted: &Wanted, observed: &Observed) -> Next<Ste
     if !is_switched && let Some(refusal) = refuse(desired, wanted, observed, &hosts) {
         return Next::Refuse(refusal);
     }
-    let Some(begun) = restore_in_progress(wanted, &hosts) else {
+    let Some(begun) = restore_in_progress(wanted, observed, &hosts) else {
         return find(desired, wanted, observed, &hosts);
     };
     let out_of_date = names(&hosts, |it| it.progress.begun.as_ref() != Some(begun));
@@ -127,7 +127,7 @@ fn refuse(
         return Some(Refusal::Cluster(etcd::Refusal::EvenStart(size)));
     }
     // A quorum that exists after the data was copied may have accepted writes, no matter who started its members.
-    let is_copied = observed.found.is_some() || restore_in_progress(wanted, hosts).is_some();
+    let is_copied = observed.found.is_some();
     let keeps_all_writes = !is_copied && must_stop_survivors(desired, wanted, &observed.etcd);
     if observed.etcd.cluster.is_some() && !wanted.discards && !keeps_all_writes {
         return Some(Refusal::HasQuorum);
@@ -171,13 +171,24 @@ fn address(desired: &Desired, member_view: &MemberView) -> Option<IpAddr> {
 }
 
 /// Returns the restore in progress that this run continues. A host that has already switched takes precedence over the configuration.
-fn restore_in_progress<'a>(wanted: &Wanted, hosts: &'a [MemberView]) -> Option<&'a Begun> {
+///
+/// Before that, the cluster may have served for days since an earlier run, so the survivors or `latest` may have newer data than that
+/// run has copied. Its copy is used only if this run has found the same data.
+fn restore_in_progress<'a>(
+    wanted: &Wanted,
+    observed: &Observed,
+    hosts: &'a [MemberView],
+) -> Option<&'a Begun> {
     let begun = |it: &'a MemberView| it.progress.begun.as_ref();
     if let Some(switched) = hosts.iter().find(|it| it.progress.is_switched) {
         return begun(switched);
     }
-    let is_it = |it: &&Begun| it.generation == wanted.generation && it.source == wanted.source;
-    // Continue only if some host still has the snapshot file. Otherwise the snapshot must be found again.
+    let found = observed.found.as_ref()?;
+    let is_it = |it: &&Begun| {
+        it.generation == wanted.generation
+            && it.source == wanted.source
+            && it.digest == found.digest
+    };
     hosts.iter().filter(|it| it.progress.has_file).filter_map(begun).find(is_it)
 }
 

@@ -155,6 +155,7 @@ impl World {
             cluster,
             missing_disks: BTreeMap::new(),
             control_planes: Vec::new(),
+            evidence: crate::etcd::Evidence::default(),
             done: Done::default(),
         };
         let heard = seen.clone().filter(|(_, it)| it.runs).map(|it| it.0.clone()).collect();

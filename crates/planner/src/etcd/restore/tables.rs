@@ -341,9 +341,19 @@ fn updates_outdated_host() {
     let planned = |observed: &Observed| next(&want("a b c", "3.6"), &wanted(), observed);
     set(&mut observed, 0, "1", false);
     set(&mut observed, 1, "1", false);
-    // No host has the snapshot file, so it must be found again.
-    assert!(matches!(planned(&observed), Next::Act(Step::Find { .. })));
     set(&mut observed, 1, "1", true);
+    // The source may have other data by now, so it is read again.
+    assert!(matches!(planned(&observed), Next::Act(Step::Find { .. })));
+    let found = |digest: &str| Found {
+        digest: digest.to_owned(),
+        size: 1,
+        revision: 1,
+        origin: None,
+        foreign: None,
+    };
+    observed.found = Some(found("newer"));
+    assert_eq!(planned(&observed), Next::Act(Step::Begin { hosts: names.clone(), like: None }));
+    observed.found = Some(found("d"));
     let like = Some(begun("1"));
     let expected = Step::Begin { hosts: vec![names[2].clone()], like: like.clone() };
     assert_eq!(planned(&observed), Next::Act(expected));

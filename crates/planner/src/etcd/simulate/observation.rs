@@ -60,7 +60,17 @@ impl World {
         let last_voters = self.last_voters.clone();
         let (missing_disks, done) = (std::collections::BTreeMap::new(), self.done.clone());
         let control_planes = Vec::new();
-        Observed { hosts, former, known, last_voters, cluster, missing_disks, control_planes, done }
+        Observed {
+            hosts,
+            former,
+            known,
+            last_voters,
+            cluster,
+            missing_disks,
+            control_planes,
+            evidence: Evidence::default(),
+            done,
+        }
     }
 
     fn is_recorded(&self, at: usize) -> bool {

@@ -1,0 +1,79 @@
+//! The machines of members that Terraform may destroy before the provider runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use host::{HostError, Target};
+use tfplugin::model::Typed as _;
+use tokio::time::timeout;
+
+use super::model::EtcdClusterModel;
+use super::restore::LOOKUP_TIMEOUT;
+use super::{EtcdCluster, PrivateState, replacement};
+use crate::actions::etcd::RunConfig;
+use crate::actions::{Recorded, record_name};
+use crate::provider::Client;
+use crate::shared::fleet::fleet;
+use crate::shared::host_resource::instances::{gone_machines, leaving_machines};
+
+/// The machines that a plan takes from the cluster. The sets have keys of `members` in the state.
+#[derive(Default)]
+pub(crate) struct Doomed {
+    /// The machines that are assumed to be destroyed.
+    pub(crate) gone: BTreeSet<String>,
+    /// The machines without an `instance_id` that leave the cluster. They may keep running.
+    pub(crate) leaving: BTreeSet<String>,
+    /// The gone machines that have answered the refresh.
+    pub(crate) seen: BTreeSet<String>,
+    /// The seen machines that had data.
+    pub(crate) with_data: BTreeSet<String>,
+    /// The sentence that names the machines, if they are more than may fail.
+    pub(crate) excess: Option<String>,
+    /// True if all planned machines exist. That is always so in the plan inside an apply.
+    pub(crate) are_successors_known: bool,
+}
+
+impl Doomed {
+    pub(super) fn of(
+        prior: &EtcdClusterModel,
+        planned: &EtcdClusterModel,
+        private: &PrivateState,
+    ) -> Self {
+        let tolerance = replacement::tolerance(prior, planned, private);
+        let gone = gone_machines::<EtcdCluster>(Some(prior), planned);
+        let seen = &gone - &tolerance.unreachable;
+        Self {
+            with_data: &seen - &tolerance.empty,
+            leaving: leaving_machines::<EtcdCluster>(prior, planned),
+            excess: tolerance.excess::<EtcdCluster>(prior, planned),
+            are_successors_known: planned.members.encode().is_wholly_known(),
+            seen,
+            gone,
+        }
+    }
+
+    /// Returns true if every gone machine that answered the refresh has vanished since, as in the plan inside the apply. A refusal
+    /// would then save nothing.
+    pub(super) async fn are_destroyed(
+        &self,
+        client: &Client,
+        targets: &BTreeMap<String, Target>,
+        run_config: &RunConfig,
+    ) -> bool {
+        if !self.are_successors_known || self.seen.is_empty() {
+            return false;
+        }
+        let mut targets = targets.clone();
+        targets.retain(|key, _| self.seen.contains(key));
+        let hosts = fleet(client, targets, &run_config.own);
+        let claim = &run_config.own.claim;
+        let unchanged = hosts.first(async |key, host| {
+            let records = host.records(&[&record_name(claim)]).await?;
+            if self.with_data.contains(&key) && Recorded::of(&records, claim).record().is_none() {
+                let source = "another machine has its address".into();
+                return Err(HostError::Unreachable { host: host.name().clone(), source });
+            }
+            Ok(())
+        });
+        !matches!(timeout(LOOKUP_TIMEOUT, unchanged).await, Ok(Ok(())))
+    }
+}
