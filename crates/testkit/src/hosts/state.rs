@@ -92,14 +92,13 @@ pub(super) struct Unit {
 }
 
 impl Unit {
-    /// Returns the arguments of the process. Only those of API servers are needed, and parsing a unit is slow in tests.
-    fn arguments(&self, name: &str) -> Vec<String> {
+    /// Returns the definition with which the process started. Only those of API servers are needed, and parsing a unit is slow in tests.
+    fn api_server(&self, name: &str) -> Option<formats::service::Definition> {
         if !self.is_active || !name.starts_with("kube-apiserver-") {
-            return Vec::new();
+            return None;
         }
         let text = String::from_utf8_lossy(&self.read);
-        let service = formats::service::parse(name.trim_end_matches(".service"), &text, "");
-        service.map(|it| it.arguments.clone()).unwrap_or_default()
+        formats::service::parse(name.trim_end_matches(".service"), &text, "").ok()
     }
 
     /// Returns the process id, or 0 if the service does not run.
@@ -282,6 +281,8 @@ impl State {
         let text = self.files.get(&format!("{UNITS}/{name}"));
         let unit = self.units.get(name).cloned().unwrap_or_default();
         let word = |is: bool, yes: &str, no: &str| if is { yes } else { no }.to_owned();
+        let server = unit.api_server(name);
+        let version = server.as_ref().and_then(|it| it.program.rsplit('/').nth(1));
         let state = agent_api::Unit {
             name: name.to_owned(),
             load: word(text.is_some(), "loaded", "not-found"),
@@ -291,11 +292,11 @@ impl State {
             process: unit.process(),
             restarts: 0,
             stale: unit.is_active && text.is_some_and(|it| it.content != unit.read),
-            // The provider then takes the version from its own records.
-            version: String::new(),
+            // Without a version, the provider takes it from its own records.
+            version: version.unwrap_or_default().to_owned(),
             age: if unit.is_active { 3600 } else { 0 },
             frozen: unit.is_active && unit.is_frozen,
-            arguments: unit.arguments(name),
+            arguments: server.as_ref().map(|it| it.arguments.clone()).unwrap_or_default(),
             ..agent_api::Unit::default()
         };
         if unit.loop_output.is_none() {

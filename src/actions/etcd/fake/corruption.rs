@@ -82,7 +82,7 @@ impl Programs {
     }
 
     /// Returns the host of the cluster's leader.
-    fn leader(&self, cluster: u64) -> Option<&String> {
+    pub(crate) fn leader(&self, cluster: u64) -> Option<&String> {
         let leader = self.clusters.get(&cluster)?.leader?;
         self.running.iter().find(|it| it.1.member == leader).map(|it| it.0)
     }

@@ -66,7 +66,10 @@ pub(in crate::resources::etcd_cluster) async fn preview(
         return doomed.refuse_restored(private.restored).into_iter().collect();
     }
     let wanted = &request.wanted;
-    if doomed.excess.is_some() && has_usable_quorum(private, wanted) && !wanted.discards {
+    // The steps cannot be planned before the new machines exist, and their refusal would come after the old ones are destroyed.
+    let is_too_late =
+        doomed.excess.is_some() || !doomed.gone.is_empty() && !doomed.are_successors_known;
+    if is_too_late && has_usable_quorum(private, wanted) && !wanted.discards {
         return explain(&Refusal::HasQuorum).into();
     }
     if let Some((member, prior)) = wanted.member.as_ref().zip(prior)

@@ -1,7 +1,8 @@
 //! Random sequences with a careless operator, who combines any edit with any earlier mishap and applies every plan that passes.
 //!
 //! The operator follows no advice, so most sequences end with a broken cluster. The only rule is that of the [judge](judge): no plan that
-//! has passed loses an acknowledged write without saying so. `SEEDS=3,10-19` in the environment selects sequences.
+//! has passed loses an acknowledged write without saying so. `SEEDS=3,10-19` in the environment selects sequences, and
+//! `CHANGES=1` prints what they change on the hosts.
 
 mod config;
 mod edits;
@@ -31,9 +32,11 @@ const ROUNDS: usize = 4;
 /// The number of edits that the operator tries in a round, until a plan passes.
 const ATTEMPTS: usize = 3;
 
+/// These seeds fail without, in this order: the guard for a restore that has switched to its data, the memory of a dispute, and the fresh
+/// snapshot before an upgrade.
 #[test]
 fn passes_fixed_seeds() {
-    run([0]);
+    run([312, 26, 20]);
 }
 
 #[test]
@@ -83,6 +86,10 @@ enum Theme {
     Everything,
 }
 
+fn shows_changes() -> bool {
+    std::env::var_os("CHANGES").is_some()
+}
+
 fn run(seeds: impl IntoIterator<Item = u64>) -> Counts {
     let runtime = Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     let _clock = runtime.enter();
@@ -104,7 +111,7 @@ fn run(seeds: impl IntoIterator<Item = u64>) -> Counts {
         };
         let result = catch_unwind(AssertUnwindSafe(|| sequence.perform(&mut counts)));
         match result.unwrap_or_else(|_| Err("a panic, shown above".to_owned())) {
-            Ok(()) if std::env::var_os("CHANGES").is_none() => eprintln!("seed {seed} passed"),
+            Ok(()) if !shows_changes() => eprintln!("seed {seed} passed"),
             Ok(()) => eprintln!("seed {seed} passed\n  {}", sequence.log.join("\n  ")),
             Err(failure) => {
                 eprintln!(
@@ -180,7 +187,8 @@ impl<'a> Sequence<'a> {
 
     /// Writes a Secret through an API server, if one accepts it.
     fn write(&mut self) {
-        let name = format!("secret-{}", self.log.len());
+        let name =
+            format!("secret-{}", self.log.iter().filter(|it| it.starts_with("write")).count());
         let ca = self.workspace.control_plane("ca_certificate").unwrap_or_default();
         let machines = &self.workspace.machines;
         let mut stack = machines.programs();
@@ -224,7 +232,9 @@ impl<'a> Sequence<'a> {
         }
 
         let machines = &self.workspace.machines;
-        let changes = self.rng.below(60);
+        let earlier_changes = machines.changes().len();
+        // A restore switches to its data after some forty changes.
+        let changes = if self.rng.one_in(2) { self.rng.below(40) } else { 40 + self.rng.below(30) };
         let mut cancelled = machines.cancels_after(usize::MAX / 2);
         let fault = self.rng.below(8);
         match fault {
@@ -240,6 +250,10 @@ impl<'a> Sequence<'a> {
         };
         drop(client);
         self.workspace.machines.fails_after(usize::MAX / 2, Failure::LostBefore);
+        if shows_changes() {
+            let changes = self.workspace.machines.changes();
+            self.log.extend(changes[earlier_changes..].iter().map(|it| format!("      {it}")));
+        }
         if cancelled.is_cancelled() {
             self.log.push(format!("    interrupted after {changes} changes"));
         }

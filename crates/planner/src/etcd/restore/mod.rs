@@ -36,6 +36,8 @@ mod refusal;
 mod simulate;
 mod steps;
 #[cfg(test)]
+mod survivor_tables;
+#[cfg(test)]
 mod tables;
 mod woken;
 

@@ -28,7 +28,7 @@ pub fn unfinished_generation<'a>(
 /// Returns the next step of a restore.
 ///
 /// # Guarantees
-/// - No member stops before every host has prepared the restored data.
+/// - No member stops before every host has prepared the restored data, unless it could overwrite the data of the chosen survivor.
 /// - No member starts with the restored data while another may still run with the old data.
 /// - A generation that was restored once is never restored again.
 pub fn next(desired: &Desired, wanted: &Wanted, observed: &Observed) -> Next<Step, Refusal> {
@@ -238,6 +238,16 @@ fn start_survivors(
     }
     let down = names(hosts, |it| holds(it) && it.facts.unit.is_down());
     if !down.is_empty() {
+        // A member that starts may replace its data with that of the leader, which may be wrong.
+        let evidence = &observed.etcd.evidence;
+        if wanted.member.is_none() && !evidence.dispute.is_empty() {
+            return None;
+        }
+        if evidence.is_suspect()
+            && let Some(step) = stop(observed, hosts, |it| !is_chosen(it))
+        {
+            return Some(Next::Act(step));
+        }
         return Some(Next::Act(Step::PrepareHost(etcd::Step::Start { hosts: down })));
     }
     let is_heard = |it: &MemberView| observed.heard.contains(it.name);
@@ -335,14 +345,20 @@ fn switch(observed: &Observed, hosts: &[MemberView]) -> Option<Step> {
     if !clients.is_empty() {
         return Some(Step::StopClients { clients });
     }
-    let up = names(hosts, |it| !it.progress.is_switched && !it.facts.unit.is_down());
+    stop(observed, hosts, |it| !it.progress.is_switched).or(Some(Step::Switch { hosts: pending }))
+}
+
+/// Returns the step that stops the selected members and all former ones, if any of them runs.
+fn stop(
+    observed: &Observed,
+    hosts: &[MemberView],
+    is_selected: impl Fn(&MemberView) -> bool,
+) -> Option<Step> {
+    let up = names(hosts, |it| is_selected(it) && !it.facts.unit.is_down());
     let is_up = |it: &Facts| it.is_ours() && !it.unit.is_down();
     let former = others(&observed.etcd).filter(|(_, it)| it.host.seen().is_some_and(is_up));
     let former: Vec<_> = former.map(|(name, _)| name.clone()).collect();
-    if !up.is_empty() || !former.is_empty() {
-        return Some(Step::Stop { hosts: up, former });
-    }
-    Some(Step::Switch { hosts: pending })
+    (!up.is_empty() || !former.is_empty()).then_some(Step::Stop { hosts: up, former })
 }
 
 fn finish(

@@ -10,6 +10,8 @@ use super::{Sequence, Theme};
 enum Edit {
     Nothing,
     ReplaceMachines,
+    /// Replaces all machines, and leaves `restore` as it is.
+    ChangeImage,
     Scale,
     /// Adds or removes `instance_id`.
     ToggleIds,
@@ -27,9 +29,15 @@ impl Sequence<'_> {
         use Edit::{Nothing, ReplaceMachines, Restore, ToggleKubernetesVersion};
 
         let edits: &[Edit] = match self.theme {
-            Theme::Machines => {
-                &[ReplaceMachines, ReplaceMachines, Restore, Restore, Edit::ToggleIds]
-            }
+            Theme::Machines => &[
+                ReplaceMachines,
+                ReplaceMachines,
+                Edit::ChangeImage,
+                Restore,
+                Restore,
+                Restore,
+                Edit::ToggleIds,
+            ],
             Theme::Corruption => {
                 &[Nothing, Nothing, Nothing, ReplaceMachines, ReplaceMachines, Restore]
             }
@@ -67,6 +75,10 @@ impl Sequence<'_> {
                 if 1 < keys.len() && self.rng.one_in(2) {
                     self.restore();
                 }
+                self.replace(&keys);
+            }
+            Edit::ChangeImage => {
+                let keys: Vec<char> = self.config.members.keys().copied().collect();
                 self.replace(&keys);
             }
             Edit::Scale => self.scale(),

@@ -28,6 +28,8 @@ enum Mishap {
     Return,
     /// A value changes in the database of a member.
     Corrupt,
+    /// The same on the leader, from which other members copy their data.
+    CorruptLeader,
     /// A member skips a write.
     Lag,
     /// A member exits at every start.
@@ -41,16 +43,28 @@ enum Mishap {
 impl Sequence<'_> {
     pub(super) fn suffer_mishaps(&mut self) {
         use Mishap::{
-            Corrupt, Damage, Lag, Lose, PowerOffMember, PowerOffNode, Return, Snapshot, StopMember,
+            Corrupt, CorruptLeader, Damage, Lag, Lose, PowerOffMember, PowerOffNode, Return,
+            Snapshot, StopMember,
         };
 
         let (mishaps, most): (&[Mishap], usize) = match self.theme {
             Theme::Machines => {
                 (&[Snapshot, Snapshot, Snapshot, PowerOffMember, Return, Damage, Lose], 1)
             }
-            Theme::Corruption => {
-                (&[StopMember, StopMember, Corrupt, Corrupt, Lag, Damage, Return], 3)
-            }
+            Theme::Corruption => (
+                &[
+                    StopMember,
+                    StopMember,
+                    StopMember,
+                    Corrupt,
+                    CorruptLeader,
+                    CorruptLeader,
+                    Lag,
+                    Damage,
+                    Return,
+                ],
+                3,
+            ),
             Theme::Versions => (&[PowerOffNode, Return, Return, Snapshot], 1),
             Theme::Everything => (
                 &[
@@ -72,7 +86,11 @@ impl Sequence<'_> {
             let mishap = mishaps[self.rng.below(mishaps.len())];
             let (key, member) = self.one_of(self.config.members.clone()).unwrap();
             let node = self.one_of(NODES).unwrap();
-            let machine = if matches!(mishap, PowerOffNode) { node } else { member.machine };
+            let machine = match mishap {
+                PowerOffNode => node,
+                CorruptLeader => self.leader().unwrap_or(member.machine),
+                _ => member.machine,
+            };
             if self.is_possible(mishap, machine) {
                 self.log.push(format!("{mishap:?} on {}", address(machine)));
                 if matches!(mishap, Lose) && self.rng.one_in(2) {
@@ -83,6 +101,13 @@ impl Sequence<'_> {
                 self.write();
             }
         }
+    }
+
+    fn leader(&self) -> Option<Machine> {
+        let mut stack = self.workspace.machines.programs();
+        let cluster = stack.cluster?;
+        let leader = AsMut::<Etcd>::as_mut(&mut *stack).leader(cluster)?.clone();
+        self.config.existing.keys().copied().find(|it| address(*it) == leader)
     }
 
     fn is_possible(&self, mishap: Mishap, machine: Machine) -> bool {
@@ -98,7 +123,9 @@ impl Sequence<'_> {
             .served_cluster(&address(machine))
             .is_some();
         match mishap {
-            Mishap::Corrupt | Mishap::Lag => serves && has_other_copy && !has_wrong_data,
+            Mishap::Corrupt | Mishap::CorruptLeader | Mishap::Lag => {
+                serves && has_other_copy && !has_wrong_data
+            }
             Mishap::Damage | Mishap::Lose => runs && has_other_copy,
             Mishap::StopMember => runs,
             Mishap::PowerOffMember | Mishap::PowerOffNode | Mishap::Return | Mishap::Snapshot => {
@@ -119,7 +146,7 @@ impl Sequence<'_> {
                     boot(machines.host(&address(*machine)));
                 }
             }
-            Mishap::Corrupt => {
+            Mishap::Corrupt | Mishap::CorruptLeader => {
                 let mut stack = machines.programs();
                 let etcd: &mut Etcd = stack.as_mut();
                 etcd.corrupt(hosts, &at);
