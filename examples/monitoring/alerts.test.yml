@@ -17,6 +17,8 @@ tests:
       - { series: 'leader_election_master_status{job="kube-scheduler",instance="a"}', values: 1x19 0x20 }
       - { series: 'leader_election_master_status{job="kube-scheduler",instance="b"}', values: 0x40 }
       - { series: 'haproxy_server_status{state="UP"}', values: 1x19 0x20 }
+      - { series: 'haproxy_frontend_current_sessions{proxy="front"}', values: 6000x19 7000x20 }
+      - { series: 'haproxy_frontend_limit_sessions{proxy="front"}', values: 8000x40 }
       - { series: 'process_start_time_seconds{job="etcd"}', values: 0x19 1200+60x20 }
       # Test time begins at 0, so an API server that has run for 1,007 days has a negative start time.
       - { series: 'process_start_time_seconds{job="kube-apiserver"}', values: -86832000x19 -87004800x20 }
@@ -47,6 +49,7 @@ tests:
           - { labels: '{alertname="ApiServerErrors"}', value: 1 }
           - { labels: '{alertname="ControllerNoLeader"}', value: 1 }
           - { labels: '{alertname="LoadBalancerNoBackend"}', value: 1 }
+          - { labels: '{alertname="LoadBalancerNearlyFull"}', value: 1 }
           - { labels: '{alertname="ControlPlaneComponentRestarts"}', value: 1 }
           - { labels: '{alertname="CertificateExpires"}', value: 1 }
           - { labels: '{alertname="CertificateNotVerified"}', value: 1 }

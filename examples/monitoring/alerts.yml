@@ -99,6 +99,14 @@ groups:
           summary: "HAProxy on {{ $labels.instance }} has no healthy API server. `ha_load_balancer_status` shows the latest health checks."
           runbook_url: https://github.com/terraform-ha/terraform-provider-ha/blob/main/docs/guides/outage.md#kubectl-does-not-answer
 
+      - alert: LoadBalancerNearlyFull
+        expr: haproxy_frontend_current_sessions{proxy="front"} / haproxy_frontend_limit_sessions >= 0.8
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "HAProxy on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of `max_connections`. At the limit, new clients wait."
+          runbook_url: https://github.com/terraform-ha/terraform-provider-ha/blob/main/docs/guides/outage.md#an-alert-fires-while-everything-works
+
       # Uses the earliest expiry in the certificate chain. With the default `validity`, a host's certificate is renewed 121 days
       # before it expires. Lower the threshold if your certificates are renewed with less than 90 days left.
       - alert: CertificateExpires

@@ -39,7 +39,7 @@ impl<S: Serialize> AgentService<'_, S> {
         let mut it = Service::new(&self.name, &self.description, &program);
         let settings = serde_json::to_string(settings).map_err(|it| it.to_string())?;
         it.arguments = vec![self.subcommand.to_owned(), settings];
-        it.stop_timeout = Duration::from_secs(2);
+        it.stop_timeout = Duration::from_secs(5);
         if self.root.is_empty() {
             it.after = vec!["time-sync.target".to_owned()];
             it.hardening = [Hardening::Privileges, Hardening::Home, Hardening::Memory].into();

@@ -4,3 +4,4 @@ mod host;
 mod lifecycle;
 mod starts;
 mod units;
+mod watchdog;

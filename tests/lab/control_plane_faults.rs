@@ -17,7 +17,7 @@ const CONTROLLERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 const TAKEOVER: Duration = Duration::from_secs(40);
 
 /// Reads the holder of a component's lease from etcd: a host name, `_` and the ID of the process.
-fn holder(on: &ControlPlaneEnv, component: &str) -> Option<String> {
+pub(crate) fn holder(on: &ControlPlaneEnv, component: &str) -> Option<String> {
     let key = format!("/registry/leases/kube-system/{component}");
     let found = on.on.etcdctl_of("store", 0, &["get", "--print-value-only", &key]).ok()?;
     let mut words = found.split(|it: char| !(it.is_ascii_alphanumeric() || "_-".contains(it)));
@@ -27,7 +27,7 @@ fn holder(on: &ControlPlaneEnv, component: &str) -> Option<String> {
 
 /// Returns the host of a component's leader.
 #[track_caller]
-fn leader(on: &ControlPlaneEnv, component: &str) -> usize {
+pub(crate) fn leader(on: &ControlPlaneEnv, component: &str) -> usize {
     let held = until_within(TAKEOVER, "a component leads", || holder(on, component));
     held[1..2].parse().unwrap()
 }

@@ -30,6 +30,7 @@ mod etcd;
 mod examples;
 mod health;
 mod hosts;
+mod leases;
 mod load_balancer;
 mod machines;
 mod migration;

@@ -7,3 +7,4 @@ mod workspace;
 mod failures;
 mod lifecycle;
 mod nginx;
+mod overload;

@@ -79,10 +79,56 @@ pub struct Report {
     pub asked: BTreeSet<SocketAddr>,
     /// The backends that get no new clients, because their hosts do not reach Services.
     pub withheld: BTreeSet<SocketAddr>,
-    /// True if the node leaves the virtual IP to others, because only they reach a backend.
+    /// True if the node leaves the virtual IP to others, because it has evidence that they serve better.
     pub yields: bool,
     /// The address and the error of each node that has not answered for several seconds, by node name.
     pub silent_peers: BTreeMap<String, String>,
+    /// The load of the proxy, if it is close to its limit.
+    pub nearly_full: Option<Load>,
+}
+
+/// The number of a proxy's clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Load {
+    /// The number of connections, including those that wait.
+    pub clients: usize,
+    /// The maximum number of connections that the proxy serves.
+    pub limit: usize,
+}
+
+impl Load {
+    /// Returns true if the clients take at least 80 % of the limit.
+    pub fn is_high(&self) -> bool {
+        4 * self.limit <= 5 * self.clients
+    }
+}
+
+/// The part of a proxy's configuration that admits clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Capacity {
+    /// The addresses on which the proxy accepts clients.
+    pub fronts: Vec<SocketAddr>,
+    /// The maximum number of clients.
+    pub limit: usize,
+}
+
+impl Capacity {
+    /// Reads the configuration file of either engine. Returns `None` if it has no limit.
+    pub fn of(config: &str) -> Option<Self> {
+        // The values of a setting in the block that begins with `heading` and ends with an empty line.
+        let values = |heading: &'static str, setting: &'static str| {
+            let lines = config.lines().map(str::trim).skip_while(move |it| *it != heading);
+            let lines = lines.take_while(|it| !it.is_empty());
+            lines.filter_map(move |it| it.strip_prefix(setting)?.split([' ', ';']).next())
+        };
+        let fronts = values("frontend front", "bind ").chain(values("server {", "listen "));
+        let mut limits =
+            values("defaults", "maxconn ").chain(values("server {", "limit_conn clients "));
+        Some(Self {
+            fronts: fronts.filter_map(|it| it.parse().ok()).collect(),
+            limit: limits.next()?.parse().ok()?,
+        })
+    }
 }
 
 impl Checks {

@@ -1,5 +1,6 @@
 //! Settings of the certificate renewal service. Paths are as the host sees them, without the root directory of a local host.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
@@ -45,6 +46,9 @@ pub struct Approver {
     /// `None` if the API servers publish their own addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceEndpoints>,
+    /// The units of the host's controllers, by the name of their lease. Empty on a local host.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub controllers: BTreeMap<String, String>,
 }
 
 /// The addresses that a control plane node publishes for the Service `kubernetes`.

@@ -4,21 +4,44 @@
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
-/// Runs `work` until it finishes or SIGTERM arrives. Does not wait for blocking tasks that are still running.
-pub(crate) fn run(work: impl Future<Output = ()>) -> io::Result<()> {
+pub(crate) use crate::watchdog::Patience;
+use crate::watchdog::Watchdog;
+
+/// The time limit for the last work of a service.
+const END_LIMIT: Duration = Duration::from_secs(4);
+
+/// Runs `work` under a watchdog, until it finishes or SIGTERM arrives. Does not wait for blocking tasks that are still running.
+pub(crate) fn run(patience: Patience, work: impl Future<Output = ()>) -> io::Result<()> {
+    run_with_end(patience, work, async {})
+}
+
+/// Like [`run`], and then runs `end` for a few seconds at most.
+pub(crate) fn run_with_end(
+    patience: Patience,
+    work: impl Future<Output = ()>,
+    end: impl Future<Output = ()>,
+) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let ended = runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
+        let mut watchdog = Watchdog::start(patience);
         tokio::select! {
-            () = work => Ok(()),
-            _ = terminate.recv() => Ok(()),
+            () = work => {}
+            () = watchdog.feed() => {}
+            _ = terminate.recv() => {}
         }
+        watchdog.stop().await;
+        // The service exits either way.
+        let _ = timeout(END_LIMIT, end).await;
+        Ok(())
     });
     runtime.shutdown_background();
     ended

@@ -35,6 +35,7 @@ mod state;
 mod supervise;
 mod system;
 mod transfer;
+mod watchdog;
 
 use std::process::ExitCode;
 

@@ -25,6 +25,7 @@ usage: ha-agent serve --nonce TEXT [--root DIRECTORY] [--binaries DIRECTORY] [--
        ha-agent defragment SETTINGS [ROOT]
        ha-agent etcd-proxy SETTINGS-FILE STATE-DIRECTORY
        ha-agent api-proxy SETTINGS-FILE PORT
+       ha-agent watch SECONDS
        ha-agent --version
 
 The provider starts this program. It is not meant to be run by hand.
@@ -50,6 +51,8 @@ pub(super) enum Subcommand {
     Defragment(Box<formats::defragmentation::Settings>, Option<PathBuf>),
     EtcdProxy(EtcdProxy),
     ApiProxy(ApiProxy),
+    /// Kill the parent process if it gives no sign of life for this many seconds.
+    Watch(u32),
     Version,
 }
 
@@ -147,6 +150,10 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Sub
         "await-address" => {
             let address = arguments.next()?.to_str()?.parse().ok()?;
             return arguments.next().is_none().then_some(Subcommand::AwaitAddress(address));
+        }
+        "watch" => {
+            let seconds = arguments.next()?.to_str()?.parse().ok()?;
+            return arguments.next().is_none().then_some(Subcommand::Watch(seconds));
         }
         "follow-address" => {
             let address = arguments.next()?.to_str()?.parse().ok()?;

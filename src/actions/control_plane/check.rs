@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::KIND;
 use super::access::{Access, credentials};
-use super::layout::{ETCD_CREDENTIALS, UNITS, ca, controller_port, dir};
+use super::layout::{ETCD_CREDENTIALS, UNITS, ca, dir};
 use super::proxy::{self, proxy_unit};
 use crate::actions::ca_rotation::read_text;
 use crate::actions::health::{
@@ -234,7 +234,10 @@ impl NodeCheck<'_> {
         let Applied { metrics, controller_manager, scheduler, .. } = &self.applied;
         let own = if component == Component::Scheduler { scheduler } else { controller_manager };
         let ip = Metrics::named(metrics.as_ref()).address(self.placement);
-        let address = SocketAddr::new(ip, controller_port(component, &own.extra_args));
+        let address = SocketAddr::new(
+            ip,
+            clients::kubernetes::controller_port(component.program(), &own.extra_args),
+        );
         // Kubernetes closes the connection of an anonymous client after one request.
         let open = async || {
             let stream = self.host.forward(&address.to_string()).await.ok()?;

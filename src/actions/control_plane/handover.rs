@@ -3,10 +3,9 @@
 //! A controller manager keeps its lease when it exits, so no standby would take over for 15 s. The functions need only the name of the
 //! control plane. If they cannot identify a leader or free its lease, the lease expires as usual.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use clients::kubernetes::{Api, Credentials};
+use clients::kubernetes::{Api, Credentials, controller_address, holder_host};
 use host::messages::service_request::Action;
 use host::messages::{FactsRequest, Unit};
 use host::{Host, HostError, Locked};
@@ -16,9 +15,7 @@ use tokio::time::timeout;
 
 use super::ControlPlane;
 use super::api_server::{credentials, is_at_rest};
-use super::health::{Server, holder_host};
-use super::layout::controller_port;
-use super::running::flag;
+use super::health::Server;
 use crate::engine::poll_until;
 
 /// The two components that elect a leader.
@@ -141,11 +138,9 @@ impl Leaders {
     }
 
     async fn leads(&self, host: &Host, component: Component, unit: &Unit) -> Option<bool> {
-        let address =
-            flag(&unit.arguments, "--bind-address=").unwrap_or("127.0.0.1").parse().ok()?;
-        let at = SocketAddr::new(address, controller_port(component, &unit.arguments));
+        let at = controller_address(component.program(), &unit.arguments)?;
         let stream = host.forward(&at.to_string()).await.ok()?;
-        let api = Api::open(stream, address, &self.credentials.for_any_server()).await.ok()?;
+        let api = Api::open(stream, at.ip(), &self.credentials.for_any_server()).await.ok()?;
         api.is_leader(component.program()).await.ok()
     }
 

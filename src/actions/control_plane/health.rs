@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use clients::kubernetes::{Api, Binding, CallError, Credentials};
+use clients::kubernetes::{Api, Binding, CallError, Credentials, holder_host};
 use host::{Host, HostError};
 use planner::control_plane::{
     CaKind, Cidr, Component, Desired, Facts, KUBELET_CLIENT, Leader, Leaders,
@@ -160,11 +160,6 @@ impl ControlPlane<'_> {
         };
         Some(Leaders { controller_manager: leader(manager), scheduler: leader(scheduler) })
     }
-}
-
-/// Returns the hostname in the identity of a lease holder.
-pub(super) fn holder_host(holder: &str) -> &str {
-    holder.rsplit_once('_').map_or(holder, |(host, _)| host)
 }
 
 /// Returns the node whose hostname matches a lease holder. Local hosts share one hostname, so they yield `Leader::Other`.

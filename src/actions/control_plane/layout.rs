@@ -4,6 +4,7 @@ use crate::actions::ca_rotation::mark_file;
 
 use std::net::SocketAddr;
 
+use clients::kubernetes::controller_port;
 use formats::service::{Definition, environment_path, render, render_environment, render_released};
 use planner::control_plane::{
     CaKind, Component, ConfigFile, Desired, Keyring, Layout, PROXY_SETTINGS, SIGNER_FILES, Version,
@@ -130,13 +131,6 @@ pub(in crate::actions) fn ca_files(control_plane: &str) -> [String; 2] {
 pub(super) const ETCD_CREDENTIALS: [&str; 3] =
     ["etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"];
 
-/// Returns the port of a controller manager or a scheduler that has these `extra_args`.
-pub(super) fn controller_port(component: Component, arguments: &[String]) -> u16 {
-    let port = |it: &String| it.replace('_', "-").strip_prefix("--secure-port=")?.parse().ok();
-    let usual = if component == Component::Scheduler { 10259 } else { 10257 };
-    arguments.iter().filter_map(port).next_back().unwrap_or(usual)
-}
-
 impl HostLayout {
     /// Creates the layout of the node `name`.
     ///
@@ -229,7 +223,8 @@ impl HostLayout {
 
     /// Returns the address on which a component serves its health endpoints.
     pub(super) fn socket(&self, desired: &Desired, component: Component) -> SocketAddr {
-        let port = || controller_port(component, desired.extras(component).arguments.as_slice());
+        let port =
+            || controller_port(component.program(), desired.extras(component).arguments.as_slice());
         let address = desired.metrics.address(self.placement);
         match component {
             Component::ApiServer => desired.socket(self.placement),

@@ -80,6 +80,8 @@ impl RunConfig {
         let desired = &self.desired;
         let serving = desired.serving_certificates.iter();
         let dns = desired.service_cidrs.first().map(|it| (it.dns_address(), 53).into());
+        let controllers = super::handover::CONTROLLERS.into_iter();
+        let controllers = controllers.map(|it| (it.program().to_owned(), layout.unit(it)));
         let settings = lifetime.map(|lifetime| renewal::Settings {
             lock: record_name(&self.own.claim),
             lifetime,
@@ -94,6 +96,7 @@ impl RunConfig {
                 pki: self.cas().directory,
                 group: super::ADMINISTRATORS.to_owned(),
                 serving_names: serving.flat_map(|it| it.names.clone()).collect(),
+                controllers: controllers.filter(|_| !layout.placement.is_local).collect(),
                 dns: dns.filter(|_| !layout.placement.is_local),
                 service: (!desired.service_endpoints.is_empty()).then(|| {
                     renewal::ServiceEndpoints {

@@ -143,7 +143,8 @@ async fn check_node(
     Ok(Node { problems, pending_restarts, proxy_unit, backends, virtual_ip, monitor_unit, report })
 }
 
-/// Lists the running monitors that cannot talk to each other, and the backends that get no new clients.
+/// Lists the running monitors that cannot talk to each other, the backends that get no new clients, and the proxies that are
+/// nearly full.
 fn monitor_advice(nodes: &BTreeMap<String, Node>) -> Vec<Problem> {
     let (mut advice, mut withheld) = (Vec::new(), BTreeSet::new());
     for (key, node) in nodes {
@@ -159,6 +160,8 @@ fn monitor_advice(nodes: &BTreeMap<String, Node>) -> Vec<Problem> {
             .filter(|(name, it)| report.withheld.contains(&it.endpoint) && withheld.insert(*name));
         let faults = silent.chain(backends.map(|it| Fault::Withholds(it.0.clone())));
         advice.extend(faults.map(|it| Problem::new(key, &node.monitor_unit, it)));
+        let load = report.nearly_full.map(Fault::NearlyFull);
+        advice.extend(load.map(|it| Problem::new(key, &node.proxy_unit, it)));
     }
     advice
 }

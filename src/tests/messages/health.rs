@@ -59,6 +59,7 @@ pub(super) fn all() -> Vec<String> {
             Fault::SilentPeer { peer: s("b"), detail: s("10.0.0.12:18471: timed out") },
         ),
         ("backend-monitor", Fault::Withholds(s("d"))),
+        ("haproxy", Fault::NearlyFull(formats::balancer::Load { clients: 7200, limit: 8000 })),
         ("haproxy", Fault::RestartPending(s("/usr/lib/x86_64-linux-gnu/libc.so.6"))),
         ("kubelet", sysctl("0", Some("/etc/sysctl.d/99-cis.conf"))),
         ("kubelet", sysctl("1", Some("/etc/sysctl.d/99-cis.conf"))),

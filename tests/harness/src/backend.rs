@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use rcgen::{CertificateParams, KeyPair};
@@ -93,37 +93,59 @@ impl Trust {
 pub struct Server {
     /// The listening address.
     pub address: SocketAddr,
-    ready: Arc<AtomicBool>,
+    state: Arc<State>,
+}
+
+#[derive(Default)]
+struct State {
+    is_unready: AtomicBool,
+    /// The delay of each health check, in milliseconds.
+    delay: AtomicU64,
+    connections: AtomicUsize,
 }
 
 impl Server {
     /// Starts a server that presents the certificate of `trust`.
     pub fn start(name: &'static str, address: SocketAddr, trust: &Trust) -> Self {
         let listener = TcpListener::bind(address).unwrap();
-        let ready = Arc::new(AtomicBool::new(true));
-        let (config, is_ready) = (Arc::clone(&trust.server), Arc::clone(&ready));
+        let state = Arc::new(State::default());
+        let (config, shared) = (Arc::clone(&trust.server), Arc::clone(&state));
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (config, ready) = (Arc::clone(&config), Arc::clone(&is_ready));
-                std::thread::spawn(move || serve(name, stream, config, &ready));
+                shared.connections.fetch_add(1, Ordering::SeqCst);
+                let (config, state) = (Arc::clone(&config), Arc::clone(&shared));
+                std::thread::spawn(move || serve(name, stream, config, &state));
             }
         });
-        Self { address, ready }
+        Self { address, state }
     }
 
     /// Sets the result of the health check.
     pub fn set_ready(&self, is_ready: bool) {
-        self.ready.store(is_ready, Ordering::SeqCst);
+        self.state.is_unready.store(!is_ready, Ordering::SeqCst);
+    }
+
+    /// Delays the answer to each health check, as an overloaded server does.
+    pub fn set_delay(&self, delay: Duration) {
+        self.state.delay.store(delay.as_millis().try_into().unwrap(), Ordering::SeqCst);
+    }
+
+    /// Returns the number of connections that the server has accepted.
+    pub fn connections(&self) -> usize {
+        self.state.connections.load(Ordering::SeqCst)
     }
 }
 
 /// Answers requests until the client disconnects. Ignores clients that do not speak TLS.
-fn serve(name: &str, stream: TcpStream, config: Arc<ServerConfig>, ready: &AtomicBool) {
+fn serve(name: &str, stream: TcpStream, config: Arc<ServerConfig>, state: &State) {
     let connection = ServerConnection::new(config).unwrap();
     let mut stream = rustls::StreamOwned::new(connection, stream);
     while let Some(head) = head(&mut stream) {
         let is_check = head.starts_with("GET /readyz");
-        let (status, text) = match (is_check, ready.load(Ordering::SeqCst)) {
+        if is_check {
+            std::thread::sleep(Duration::from_millis(state.delay.load(Ordering::SeqCst)));
+        }
+        let (status, text) = match (is_check, !state.is_unready.load(Ordering::SeqCst)) {
             (true, false) => ("500 Internal Server Error", "not ready"),
             (true, true) => ("200 OK", "ready"),
             (false, _) => ("200 OK", name),

@@ -21,7 +21,7 @@ const BOTH: [usize; 2] = [0, 1];
 const BACKENDS: End = End::Host(2);
 
 /// The port on which the nodes with the router ID 71 answer each other.
-const PEER_PORT: u16 = 18_471;
+pub(super) const PEER_PORT: u16 = 18_471;
 
 /// Longer than the monitor waits after a common failure before it cuts connections.
 const PATIENCE: Duration = Duration::from_secs(8);
@@ -43,7 +43,7 @@ impl Listeners {
         Self(all)
     }
 
-    fn of(on: &Front) -> Self {
+    pub(super) fn of(on: &Front) -> Self {
         Self::open(on.to(), &on.trust, SERVERS)
     }
 
@@ -66,6 +66,7 @@ impl Listeners {
 fn moves_clients_of_haproxy() {
     let Some(on) = Front::new(Engine::Tofu, 3) else { return };
     moves_clients(&on, "haproxy");
+    leaves_checks_to_haproxy(&on);
 }
 
 #[test]
@@ -180,4 +181,14 @@ fn serves_from_distant_backend(on: &Front) {
     }
     status(&on.at).succeeds();
     listeners.assert_cut(&[], FAILOVER);
+}
+
+/// Stops the monitor that has taken over the checks of the distant backend.
+fn leaves_checks_to_haproxy(on: &Front) {
+    let script = r#"$s = IO::Socket::UNIX->new("/run/haproxy-api/admin.sock"); print $s "show stat back 4 -1\n"; print <$s>"#;
+    let is_checked =
+        || !on.lab.ssh(0, &format!("perl -MIO::Socket::UNIX -e '{script}'")).contains("no check");
+    until("the monitor checks in place of HAProxy", || (!is_checked()).then_some(()));
+    on.lab.ssh(0, "systemctl stop backend-monitor-api");
+    assert!(is_checked());
 }

@@ -10,5 +10,6 @@ mod ipv6;
 mod lifecycle;
 pub(crate) mod moves;
 mod nginx;
+mod partial_faults;
 mod refusals;
 mod servers;

@@ -1,5 +1,7 @@
 //! Leader election Leases of controller managers and schedulers.
 
+use std::net::SocketAddr;
+
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
@@ -9,6 +11,25 @@ use super::{Answer, Api, CallError, Request};
 
 /// API path of the Leases in `kube-system`.
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/";
+
+/// Returns the hostname in the identity of a lease holder.
+pub fn holder_host(holder: &str) -> &str {
+    holder.rsplit_once('_').map_or(holder, |(host, _)| host)
+}
+
+/// Returns the port of a controller manager or a scheduler that has these arguments.
+pub fn controller_port(component: &str, arguments: &[String]) -> u16 {
+    let port = |it: &String| it.replace('_', "-").strip_prefix("--secure-port=")?.parse().ok();
+    let usual = if component == "kube-scheduler" { 10259 } else { 10257 };
+    arguments.iter().filter_map(port).next_back().unwrap_or(usual)
+}
+
+/// Returns the address on which such a component serves its metrics.
+pub fn controller_address(component: &str, arguments: &[String]) -> Option<SocketAddr> {
+    let address = arguments.iter().find_map(|it| it.strip_prefix("--bind-address="));
+    let address = address.unwrap_or("127.0.0.1").parse().ok()?;
+    Some(SocketAddr::new(address, controller_port(component, arguments)))
+}
 
 /// A lease that a component holds.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -23,7 +23,7 @@ use tonic::codegen::Service as _;
 
 use self::binding::Existing;
 pub use self::binding::{Binding, NameError, Subject};
-pub use self::lease::Lease;
+pub use self::lease::{Lease, controller_address, controller_port, holder_host};
 pub use self::objects::Request;
 use super::body;
 pub use super::etcd::{Channel, Credentials, OpenError};

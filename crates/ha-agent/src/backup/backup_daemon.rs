@@ -14,7 +14,7 @@ use super::snapshot_dir::SnapshotDir;
 use super::store::Brought;
 use super::take::{Outcome, blocking, past, read_cover, take};
 use super::upload::upload;
-use crate::daemon::{self, log};
+use crate::daemon::{self, Patience, log};
 use crate::error::{AgentError, chain};
 use crate::files::path_handle::{HostPath, Root};
 use crate::options::BackupDaemon;
@@ -65,7 +65,7 @@ pub(crate) fn stay(args: &BackupDaemon) -> io::Result<()> {
         printed: String::new(),
     };
     // An interrupted snapshot leaves a temporary file, which the next snapshot removes.
-    daemon::run(live(backup_loop))
+    daemon::run(Patience::Long, live(backup_loop))
 }
 
 async fn live(backup_loop: BackupLoop<'_>) {

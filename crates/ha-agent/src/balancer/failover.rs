@@ -1,4 +1,4 @@
-//! The monitor's work for the virtual IP: waking the clients of a former holder, and yielding the address to a node with a backend.
+//! The monitor's work for the virtual IP: waking the clients of a former holder, and yielding the address to a better node.
 //!
 //! keepalived moves the address without this module, and never waits for it.
 #![expect(clippy::disallowed_methods, reason = "follows the other nodes by the clock")]
@@ -10,20 +10,22 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use formats::balancer::{ALIVE_SOCKET, PEERS, Peers};
 use futures_util::future::join_all;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::peers::{self, Clients, Link, State};
+use super::pulse::Pulse;
 use super::service::{Shared, TICK, changed};
+use super::standing::Standing;
 use super::{sockets, tickle};
 use crate::daemon::{in_background, log, log_once};
 use crate::keepalived::{address_hook, probe};
 use crate::options::Balancer;
-use crate::proxy::Routing;
 
 /// The pauses before the rounds of tickles, in milliseconds. The network may take a while to find the new holder, and a client answers
 /// one such segment in 500 ms.
@@ -35,10 +37,11 @@ const LIST_LIFETIME: Duration = Duration::from_mins(1);
 /// The time after which a node that does not answer is reported.
 const SILENCE: Duration = Duration::from_secs(5);
 
-/// The time for which another node's lead makes this node yield.
-const YIELD_TIME: Duration = Duration::from_secs(2);
+/// The time for which another node must hold the virtual IP before this one closes the connections that it has left. Until then, they
+/// survive a return of the address.
+const LEFTOVER_TIME: Duration = Duration::from_secs(10);
 
-/// The pause between two liveness checks of the proxy, and after a failed connection to another node.
+/// The pause between two liveness checks of the proxy, and between two attempts to connect to another node.
 const PAUSE: Duration = Duration::from_secs(1);
 
 struct Failover<'a> {
@@ -50,10 +53,9 @@ struct Failover<'a> {
     held_since: Cell<Option<Instant>>,
     /// True if the proxy and keepalived run.
     is_eligible: Cell<bool>,
-    /// The nodes, judged like backends: a node passes a check whenever one of its backends does.
-    routing: RefCell<Routing>,
-    /// The last time at which another node has left this one behind.
-    left_behind: Cell<Option<Instant>>,
+    /// The number of questions that this node has answered.
+    questions: Arc<AtomicU64>,
+    standing: RefCell<Standing>,
     others: Vec<Other>,
 }
 
@@ -87,8 +89,7 @@ pub(super) async fn run(args: &Balancer, shared: &Shared) {
 
 impl<'a> Failover<'a> {
     fn new(peers: Peers, shared: &'a Shared) -> Self {
-        let mut routing = Routing::default();
-        routing.set(&peers.others.values().copied().chain([peers.own]).collect::<Vec<_>>());
+        let standing = Standing::new(peers.own, peers.others.values().copied());
         Self {
             others: peers.others.iter().map(|_| Other::default()).collect(),
             peers,
@@ -96,8 +97,8 @@ impl<'a> Failover<'a> {
             own: watch::Sender::default(),
             held_since: Cell::default(),
             is_eligible: Cell::default(),
-            routing: RefCell::new(routing),
-            left_behind: Cell::default(),
+            questions: Arc::default(),
+            standing: RefCell::new(standing),
         }
     }
 
@@ -112,6 +113,7 @@ impl<'a> Failover<'a> {
             self.serve(),
             self.follow_services(run),
             self.follow_address(),
+            self.close_leftovers(),
             join_all(others)
         );
     }
@@ -120,7 +122,8 @@ impl<'a> Failover<'a> {
         let mut logged = None;
         loop {
             // The host may not have its address yet.
-            let error = peers::serve(&self.peers, self.own.subscribe()).await.err();
+            let error =
+                peers::serve(&self.peers, self.own.subscribe(), &self.questions).await.err();
             log_once(
                 &mut logged,
                 error
@@ -131,13 +134,43 @@ impl<'a> Failover<'a> {
     }
 
     async fn follow_services(&self, run: &Path) {
+        let keepalived = Path::new(&self.peers.keepalived);
+        let mut pulse = Pulse::new(keepalived);
         loop {
             let socket = run.join(ALIVE_SOCKET);
             let is_alive = in_background(move || probe::ask(&socket, PAUSE))
                 .await
                 .is_ok_and(|it| probe::is_alive(&it));
-            self.is_eligible.set(is_alive && Path::new(&self.peers.keepalived).exists());
+            let is_frozen = pulse.is_frozen();
+            self.is_eligible.set(is_alive && keepalived.exists() && !is_frozen);
+            if is_frozen && self.is_held_elsewhere() {
+                log("killing keepalived: it is frozen, and another node holds the virtual IP");
+                pulse.kill();
+            }
             sleep(PAUSE).await;
+        }
+    }
+
+    fn is_held_elsewhere(&self) -> bool {
+        self.others.iter().any(|other| other.holds.get())
+    }
+
+    /// Closes the connections of a former holder. Nothing else ends them for hours, and they count against the proxy's limit.
+    async fn close_leftovers(&self) {
+        let (mut moved, mut is_clean) = (Instant::now(), false);
+        loop {
+            sleep(PAUSE).await;
+            is_clean &= self.held_since.get().is_none();
+            if self.held_since.get().is_some() || !self.is_held_elsewhere() {
+                moved = Instant::now();
+            } else if !is_clean && LEFTOVER_TIME <= moved.elapsed() {
+                is_clean = true;
+                let mut fronts = self.peers.fronts.iter();
+                if let Err(error) = fronts.try_for_each(|front| sockets::close_accepted_at(*front))
+                {
+                    log(&format!("cannot close the connections of former clients: {error}"));
+                }
+            }
         }
     }
 
@@ -171,19 +204,17 @@ impl<'a> Failover<'a> {
         self.peers.fronts.iter().map(of).collect()
     }
 
-    fn has_backend(&self) -> bool {
-        self.shared.reaches_backend.get() || self.shared.proxy_reaches_backend.get()
-    }
-
     fn decide_on_yielding(&self) {
-        let yields = !self.has_backend()
-            && self.left_behind.get().is_some_and(|it| it.elapsed() < YIELD_TIME);
-        if yields != std::mem::replace(&mut self.shared.report.borrow_mut().yields, yields) {
-            log(if yields {
-                "leaving the virtual IP to another node, which reaches a backend"
-            } else {
-                "this node may hold the virtual IP again"
-            });
+        let (shared, now) = (self.shared, Instant::now());
+        let has_backend = shared.reaches_backend.get() || shared.proxy_reaches_backend.get();
+        let mut standing = self.standing.borrow_mut();
+        standing.note_own(has_backend, self.questions.load(Ordering::Relaxed), now);
+        let reason = standing.reason(now);
+        let did_yield = std::mem::replace(&mut shared.report.borrow_mut().yields, reason.is_some());
+        match reason {
+            Some(reason) if !did_yield => log(&format!("yielding the virtual IP: {reason}")),
+            None if did_yield => log("this node may hold the virtual IP again"),
+            _ => {}
         }
     }
 
@@ -203,7 +234,7 @@ impl<'a> Failover<'a> {
     async fn follow(&self, name: &str, at: SocketAddr, other: &Other) {
         let (mut heard, mut logged) = (Instant::now(), None);
         loop {
-            let mut last = State::default();
+            let began = Instant::now();
             let Err::<Infallible, io::Error>(error) = async {
                 let mut link = Link::open(&self.peers, at).await?;
                 loop {
@@ -214,14 +245,13 @@ impl<'a> Failover<'a> {
                     if let Some(clients) = state.clients.take() {
                         other.clients.replace(Some((clients, heard)));
                     }
-                    self.compare(at, &last, &state);
-                    last = state;
+                    self.standing.borrow_mut().note_answer(at, &state, heard);
                     sleep(TICK).await;
                 }
             }
             .await;
             other.holds.set(false);
-            self.routing.borrow_mut().fail(at);
+            self.standing.borrow_mut().note_silence(at);
             if SILENCE <= heard.elapsed() {
                 self.shared
                     .report
@@ -230,24 +260,7 @@ impl<'a> Failover<'a> {
                     .insert(name.to_owned(), format!("{at}: {error}"));
                 log_once(&mut logged, Some(format!("{name} does not answer on {at}: {error}")));
             }
-            sleep(PAUSE).await;
-        }
-    }
-
-    /// Applies the rule for backends to the nodes: this node is left behind if another had a backend while it had none.
-    fn compare(&self, at: SocketAddr, last: &State, now: &State) {
-        let (mut routing, own) = (self.routing.borrow_mut(), self.peers.own);
-        if !now.can_serve {
-            routing.fail(at);
-        } else if !last.can_serve {
-            routing.await_longer(own, at);
-        } else if now.passes != last.passes {
-            routing.pass(at, None, Instant::now());
-        }
-        if self.has_backend() {
-            routing.pass(own, None, Instant::now());
-        } else if routing.to_cut(at).contains(&own) {
-            self.left_behind.set(Some(Instant::now()));
+            sleep_until(began + PAUSE).await;
         }
     }
 }

@@ -23,6 +23,8 @@ pub(super) struct Findings {
     pub(super) withheld: BTreeSet<SocketAddr>,
     /// The backends that serve, but are too far away for the checks of HAProxy.
     pub(super) distant: BTreeSet<SocketAddr>,
+    /// The backends that pass the checks of the monitor, however slowly.
+    pub(super) answering: BTreeSet<SocketAddr>,
 }
 
 /// Returns true if a backend whose check takes this long on a new connection may fail the checks of HAProxy, although HAProxy can
@@ -52,7 +54,7 @@ async fn connect(run: &Path) -> io::Result<UnixStream> {
 
 /// Lists the commands that HAProxy needs. Those that cut connections come last, so that the clients find the right backends.
 fn commands(status: &Status, findings: &Findings) -> Vec<String> {
-    let Findings { cut, withheld, distant } = findings;
+    let Findings { cut, withheld, distant, answering } = findings;
     let is_available = |it: &Server| {
         it.is_up
             && !it.is_drained
@@ -60,6 +62,8 @@ fn commands(status: &Status, findings: &Findings) -> Vec<String> {
             && !withheld.contains(&it.endpoint)
     };
     let has_other = status.servers.values().any(is_available);
+    // Under load, all backends may be too slow for HAProxy, which would then turn new clients away. `UP 1/2` is about to go down.
+    let loses_all = !status.servers.values().any(|it| it.state == "UP");
     let (mut commands, mut cuts) = (Vec::new(), Vec::new());
     for (name, server) in &status.servers {
         let (name, at) = (format!("{BACKEND_SECTION}/{name}"), &server.endpoint);
@@ -79,6 +83,9 @@ fn commands(status: &Status, findings: &Findings) -> Vec<String> {
                 commands.push(format!("disable health {name};set server {name} health up"));
             }
             (false, false) => commands.push(format!("enable health {name}")),
+            (false, true) if loses_all && answering.contains(at) => {
+                commands.push(format!("set server {name} health up"));
+            }
             (false, true) => {}
         }
     }
@@ -102,7 +109,7 @@ mod tests {
             is_withheld: flags.contains('w'),
             is_checked: !flags.contains('x'),
             sessions: 0,
-            state: String::new(),
+            state: if flags.contains('u') { "UP" } else { "DOWN" }.to_owned(),
             last_check: String::new(),
         };
         let servers = ["a", "b"].map(str::to_owned).into_iter().zip((1..).zip(flags).map(server));
@@ -121,6 +128,13 @@ mod tests {
             of(["uw", "u"], &findings),
             "set weight back/a 1;set server back/b health down;shutdown sessions server back/b"
         );
+    }
+
+    #[test]
+    fn keeps_slow_backend_if_haproxy_has_none() {
+        let findings = Findings { answering: [address(1)].into(), ..Findings::default() };
+        assert_eq!(of(["", ""], &findings), "set server back/a health up");
+        assert_eq!(of(["", "u"], &findings), "");
     }
 
     #[test]

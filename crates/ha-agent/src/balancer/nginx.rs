@@ -86,7 +86,7 @@ mod tests {
         let source = format!("{}\n{}\n", server(a), server(b));
         let checks = Checks::of_api_servers(String::new());
         let mut nginx = Nginx::new(source.clone(), checks.clone(), run.clone());
-        nginx.health.mark_down(a, now);
+        nginx.health.leave_behind(a, b, now);
         nginx.steer(&[].into());
         assert!(!running(&run).exists(), "Nginx does not run");
         // Simulate the start of Nginx.

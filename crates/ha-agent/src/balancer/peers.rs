@@ -1,13 +1,17 @@
 //! The messages between the nodes of a virtual IP.
 //!
-//! Each node keeps a TCP connection to each other node, and asks it for its [`State`] several times a second. A message is its length, a
+//! Each node has a TCP connection to each other node, and asks it for its [`State`] several times a second. A message is its length, a
 //! JSON body and an HMAC. The HMAC of an answer also covers the question, which is random, so an old answer is worthless.
+//!
+//! The connection is replaced every second. A new firewall lets established connections pass, and would otherwise go unnoticed.
 #![expect(clippy::disallowed_methods, reason = "listens on a port")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use formats::balancer::Peers;
@@ -20,8 +24,14 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// The timeout of a connection attempt, and of an answer.
+/// The timeout of an answer.
 const LIMIT: Duration = Duration::from_secs(2);
+
+/// The timeout of a connection attempt. The kernel repeats a lost SYN once within it.
+const CONNECT_LIMIT: Duration = Duration::from_millis(1500);
+
+/// The number of questions on one connection.
+const QUESTIONS_PER_CONNECTION: u8 = 5;
 
 /// The time after which a connection without a question is closed.
 const IDLE_LIMIT: Duration = Duration::from_secs(10);
@@ -67,7 +77,9 @@ pub(super) struct Link {
     stream: TcpStream,
     key: hmac::Key,
     /// The address of the node that answers. Each HMAC covers it, so no node's answer passes for that of another.
-    server: String,
+    server: SocketAddr,
+    /// The number of questions on this connection.
+    asked: u8,
     /// The clients in the last answer that had any.
     known: Option<Clients>,
 }
@@ -76,22 +88,22 @@ impl Link {
     fn new(stream: TcpStream, peers: &Peers, server: SocketAddr) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, peers.key.as_bytes());
-        Ok(Self { stream, key, server: server.to_string(), known: None })
+        Ok(Self { stream, key, server, asked: 0, known: None })
     }
 
     /// Connects to another node.
     pub(super) async fn open(peers: &Peers, at: SocketAddr) -> io::Result<Self> {
-        let socket = if at.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        socket.bind(SocketAddr::new(peers.own.ip(), 0))?;
-        Self::new(
-            timeout(LIMIT, socket.connect(at)).await.map_err(|_| io::ErrorKind::TimedOut)??,
-            peers,
-            at,
-        )
+        Self::new(connect(peers.own.ip(), at).await?, peers, at)
     }
 
     /// Asks the other node for its state.
     pub(super) async fn ask(&mut self) -> io::Result<State> {
+        if self.asked == QUESTIONS_PER_CONNECTION {
+            self.stream = connect(self.stream.local_addr()?.ip(), self.server).await?;
+            self.stream.set_nodelay(true)?;
+            self.asked = 0;
+        }
+        self.asked += 1;
         let nonce = ring::rand::generate(&ring::rand::SystemRandom::new())
             .map_err(|_| io::Error::other("no random numbers"))?
             .expose();
@@ -142,8 +154,18 @@ impl Link {
     }
 }
 
-/// Answers the other nodes with the state in `own`. Returns only if the port cannot be used.
-pub(super) async fn serve(peers: &Peers, own: watch::Receiver<State>) -> io::Result<()> {
+async fn connect(from: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.bind(SocketAddr::new(from, 0))?;
+    timeout(CONNECT_LIMIT, socket.connect(to)).await.map_err(|_| io::ErrorKind::TimedOut)?
+}
+
+/// Answers the other nodes with the state in `own`, and counts their `questions`. Returns only if the port cannot be used.
+pub(super) async fn serve(
+    peers: &Peers,
+    own: watch::Receiver<State>,
+    questions: &Arc<AtomicU64>,
+) -> io::Result<()> {
     let (listener, mut links) = (TcpListener::bind(peers.own).await?, JoinSet::new());
     loop {
         let (stream, from) = listener.accept().await?;
@@ -152,9 +174,11 @@ pub(super) async fn serve(peers: &Peers, own: watch::Receiver<State>) -> io::Res
             && links.len() < MAX_CONNECTIONS
             && let Ok(mut link) = Link::new(stream, peers, peers.own)
         {
-            let own = own.clone();
+            let (own, questions) = (own.clone(), Arc::clone(questions));
             links.spawn(async move {
-                while matches!(timeout(IDLE_LIMIT, link.answer(&own)).await, Ok(Ok(()))) {}
+                while matches!(timeout(IDLE_LIMIT, link.answer(&own)).await, Ok(Ok(()))) {
+                    questions.fetch_add(1, Ordering::Relaxed);
+                }
             });
         }
     }
@@ -182,13 +206,13 @@ mod tests {
         let clients = Clients::from([(peers.own, ["[::1]:1".parse().unwrap()].into())]);
         let state = State { holds: true, can_serve: true, passes: 7, clients: Some(clients) };
         let own = watch::Sender::new(state.clone());
+        let questions = Arc::default();
         let asked = async {
             let mut link = Link::open(&peers, peers.own).await.unwrap();
-            // The second answer omits the clients.
-            assert_eq!(
-                [link.ask().await.unwrap(), link.ask().await.unwrap()],
-                [state.clone(), state]
-            );
+            // Only the first answer has the clients, also across connections.
+            for _ in 0..=QUESTIONS_PER_CONNECTION {
+                assert_eq!(link.ask().await.unwrap(), state);
+            }
             own.send_replace(State::default());
             assert_eq!(link.ask().await.unwrap(), State::default());
             let other_key = Peers { key: "other".to_owned(), ..peers.clone() };
@@ -199,9 +223,10 @@ mod tests {
         };
         tokio::select! {
             biased;
-            ended = serve(&peers, own.subscribe()) => panic!("{ended:?}"),
+            ended = serve(&peers, own.subscribe(), &questions) => panic!("{ended:?}"),
             () = asked => {}
         }
+        assert_eq!(questions.load(Ordering::Relaxed), 7);
     }
 
     #[tokio::test]

@@ -11,13 +11,13 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
-use formats::balancer::{Checks, REPORT, Report, haproxy_backends};
+use formats::balancer::{Capacity, Checks, Load, REPORT, Report, haproxy_backends};
 use tokio::time::{Instant, sleep};
 
 use super::haproxy::{self, Findings};
 use super::nginx::Nginx;
 use super::{failover, sockets};
-use crate::daemon::{self, in_background, log, log_once, read_json, write};
+use crate::daemon::{self, Patience, in_background, log, log_once, read_json, write};
 use crate::monitor::{Checker, Event, Monitor};
 use crate::options::Balancer;
 use crate::proxy::Routing;
@@ -30,6 +30,9 @@ const CUT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The time after which a report that the node yields no longer counts. A monitor that hangs must not keep the virtual IP away.
 const REPORT_LIFETIME: Duration = Duration::from_secs(2);
+
+/// The pause between two counts of the clients.
+const COUNT_PAUSE: Duration = Duration::from_secs(2);
 
 /// The state that the checks share with the failover.
 #[derive(Debug, Default)]
@@ -46,13 +49,34 @@ pub(super) struct Shared {
 /// Runs the monitor until the process is terminated.
 pub(crate) fn monitor(args: &Balancer) -> io::Result<()> {
     let (config, shared) = (fs::read_to_string(&args.config)?, Shared::default());
-    daemon::run(async {
+    let work = async {
         tokio::join!(
             follow(args, config, &shared),
             failover::run(args, &shared),
+            count_clients(&args.config, &shared),
             publish(&args.run, &shared)
         );
-    })
+    };
+    // HAProxy must work alone afterwards. It does not answer if it is stopped, or if the proxy is Nginx.
+    let end = async { drop(haproxy::steer(&args.run, &Findings::default()).await) };
+    daemon::run_with_end(Patience::Short, work, end)
+}
+
+/// Reports the number of clients while the proxy is nearly full.
+async fn count_clients(config: &Path, shared: &Shared) {
+    loop {
+        let config = config.to_owned();
+        let load = in_background(move || {
+            let Some(capacity) = Capacity::of(&fs::read_to_string(config)?) else {
+                return Ok(None);
+            };
+            let counts = capacity.fronts.iter().map(|it| Ok(sockets::accepted_at(*it)?.len()));
+            Ok(Some(Load { clients: counts.sum::<io::Result<_>>()?, limit: capacity.limit }))
+        });
+        let load = load.await.ok().flatten();
+        shared.report.borrow_mut().nearly_full = load.filter(Load::is_high);
+        sleep(COUNT_PAUSE).await;
+    }
 }
 
 /// Returns true if the monitor in this runtime directory asks keepalived to leave the virtual IP to another node.
@@ -175,7 +199,7 @@ impl Steering {
                     "closing the connections to {at}: it does not pass its checks, but {better} does"
                 ));
             }
-            self.nginx.iter_mut().for_each(|it| it.health.mark_down(*at, now));
+            self.nginx.iter_mut().for_each(|it| it.health.leave_behind(*at, *better, now));
         }
         due.into_keys().collect()
     }
@@ -187,10 +211,13 @@ impl Steering {
                 && !self.cuts.contains_key(at)
                 && monitor.quickest(*at).is_some_and(|it| haproxy::is_distant(&self.checks, it))
         };
+        let is_answering =
+            |at: &SocketAddr| monitor.is_answering(*at) && !self.cuts.contains_key(at);
         let findings = Findings {
             cut,
             withheld: monitor.withheld(),
             distant: monitor.addresses().filter(is_distant).collect(),
+            answering: monitor.addresses().filter(is_answering).collect(),
         };
         match &mut self.nginx {
             // The old worker accepts clients for a moment after a reload.

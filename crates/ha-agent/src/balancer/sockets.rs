@@ -37,10 +37,15 @@ pub(super) struct Connection {
     id: [u8; ID],
 }
 
-/// Lists the connections whose local address is `local`.
+/// Lists the connections that a listener on `local` has accepted, or has yet to accept.
 pub(super) fn accepted_at(local: SocketAddr) -> io::Result<Vec<Connection>> {
     let all = list(local.ip(), [local.port(), 0])?;
-    Ok(all.into_iter().filter(|it| it.local == local).collect())
+    Ok(all.into_iter().filter(|it| it.local == local || local.ip().is_unspecified()).collect())
+}
+
+/// Closes the connections that [`accepted_at`] lists.
+pub(super) fn close_accepted_at(local: SocketAddr) -> io::Result<()> {
+    accepted_at(local)?.iter().try_for_each(close)
 }
 
 /// Closes the connections that the workers of a proxy have to `backend`. `pid_file` names their master process.
@@ -52,14 +57,15 @@ pub(super) fn close_those_of_proxy(pid_file: &Path, backend: SocketAddr) -> io::
         return Ok(());
     }
     let users = users_of_children(fs::read_to_string(pid_file)?.trim())?;
-    for connection in all.iter().filter(|it| users.contains(&it.user)) {
-        match call(DESTROY, ACKNOWLEDGE, backend.ip(), &connection.id) {
-            // The connection has ended meanwhile.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            result => drop(result?),
-        }
+    all.iter().filter(|it| users.contains(&it.user)).try_for_each(close)
+}
+
+fn close(connection: &Connection) -> io::Result<()> {
+    match call(DESTROY, ACKNOWLEDGE, connection.local.ip(), &connection.id) {
+        // The connection has ended meanwhile.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result.map(drop),
     }
-    Ok(())
 }
 
 fn users_of_children(parent: &str) -> io::Result<BTreeSet<u32>> {

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
 
 use rustix::net::{
     AddressFamily, SendFlags, SocketFlags, SocketType, bind, ipproto, sendto, socket_with,
@@ -22,21 +23,28 @@ const SYN_ACK: u8 = 0x12;
 /// # Errors
 /// Fails if this host does not have the address, or may not open a raw socket.
 pub(super) fn send(front: SocketAddr, clients: &BTreeSet<SocketAddr>) -> io::Result<()> {
-    let family = if front.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let socket = socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, Some(ipproto::TCP))?;
-    bind(&socket, &SocketAddr::new(front.ip(), 0))?;
+    let mut socket = open(front.ip())?;
     for client in clients.iter().filter(|it| it.is_ipv4() == front.is_ipv4()) {
-        for flags in [SYN_ACK, ACK] {
-            // One client without a route must not stop the others.
-            let _ = sendto(
-                &socket,
-                &segment(front, *client, flags),
-                SendFlags::empty(),
-                &SocketAddr::new(client.ip(), 0),
-            );
+        let to = SocketAddr::new(client.ip(), 0);
+        for segment in [SYN_ACK, ACK].map(|flags| segment(front, *client, flags)) {
+            if sendto(&socket, &segment, SendFlags::empty(), &to).is_err() {
+                // Packets for dead clients fill the socket for seconds, while they wait for an answer to ARP.
+                socket = open(front.ip())?;
+                // One client without a route must not stop the others.
+                let _ = sendto(&socket, &segment, SendFlags::empty(), &to);
+            }
         }
     }
     Ok(())
+}
+
+/// Opens a raw socket that never blocks.
+fn open(from: IpAddr) -> io::Result<OwnedFd> {
+    let family = if from.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = socket_with(family, SocketType::RAW, flags, Some(ipproto::TCP))?;
+    bind(&socket, &SocketAddr::new(from, 0))?;
+    Ok(socket)
 }
 
 /// Builds a TCP header whose sequence numbers are 0.

@@ -35,6 +35,9 @@ const GRACE: Duration = Duration::from_secs(10);
 /// The pause before a host repeats a write that somebody else has undone.
 const REPEAT_PAUSE: Duration = Duration::from_secs(10);
 
+/// The longest such pause for the withdrawal of a load balancer. It answers the host that has published it again.
+const MAX_WITHDRAWAL_PAUSE: Duration = Duration::from_mins(30);
+
 /// The longest wait for a change of the EndpointSlice.
 const WATCH_LIMIT: Duration = Duration::from_secs(30);
 
@@ -146,8 +149,25 @@ fn wanted(settings: &ServiceEndpoints, answers: &Answers, published: &Addresses)
 struct Keeper<'a> {
     settings: &'a ServiceEndpoints,
     answers: watch::Receiver<Answers>,
-    /// The addresses that this host has written last, and the time of that write.
-    written: Option<(Addresses, Instant)>,
+    written: Option<Written>,
+}
+
+/// The last write of this host.
+struct Written {
+    addresses: Addresses,
+    time: Instant,
+    /// The number of times that the host has repeated it, because others have undone it.
+    repeats: u32,
+}
+
+impl Written {
+    /// Returns the pause before the write is repeated. `balancers` are those that are published.
+    fn pause(&self, mut balancers: impl Iterator<Item = SocketAddr>) -> Duration {
+        if balancers.all(|it| self.addresses.contains(&it)) {
+            return REPEAT_PAUSE;
+        }
+        MAX_WITHDRAWAL_PAUSE.min(REPEAT_PAUSE.saturating_mul(4_u32.saturating_pow(self.repeats)))
+    }
 }
 
 impl Keeper<'_> {
@@ -164,17 +184,20 @@ impl Keeper<'_> {
             let wanted = wanted(self.settings, &self.answers.borrow_and_update(), &published);
             let is_due =
                 !wanted.is_empty() && (wanted != published || wanted != endpoints.addresses());
-            let is_repeated = self
-                .written
-                .as_ref()
-                .is_some_and(|it| it.0 == wanted && it.1.elapsed() < REPEAT_PAUSE);
+            let balancers = self.settings.balancers.iter().copied();
+            self.written.take_if(|it| it.addresses != wanted);
+            let same = self.written.as_ref();
+            let is_repeated = same.is_some_and(|it| {
+                it.time.elapsed() < it.pause(balancers.filter(|at| published.contains(at)))
+            });
+            let repeats = same.map_or(0, |it| it.repeats.saturating_add(1));
             // The last API server that publishes its own address empties both objects when it stops.
             if is_due && (!is_repeated || published.is_empty()) {
                 let [slice, endpoints] = objects(&wanted);
                 api.request(Request::Apply(&slice), &path).await?;
                 api.request(Request::Apply(&endpoints), ENDPOINTS).await?;
                 log(&format!("the Service kubernetes leads to {wanted:?}"));
-                self.written = Some((wanted, Instant::now()));
+                self.written = Some(Written { addresses: wanted, time: Instant::now(), repeats });
                 sleep(PAUSE / 10).await;
                 continue;
             }
@@ -194,7 +217,7 @@ impl Keeper<'_> {
 }
 
 impl Slice {
-    fn addresses(&self) -> Addresses {
+    pub(super) fn addresses(&self) -> Addresses {
         self.hosts()
             .flat_map(|at| self.ports.iter().map(move |it| SocketAddr::new(at, it.port)))
             .collect()
@@ -264,6 +287,20 @@ mod tests {
         check(&[1], false, &[101, 102], &[101, 102]);
         check(&[1], true, &[101, 102], &[1]);
         check(&[], false, &[100], &[]);
+    }
+
+    #[test]
+    fn gives_way_to_hosts_that_reach_load_balancer() {
+        let seconds = |written: &[u8], published: &[u8]| {
+            [0, 1, 2, 3, 4, 99].map(|repeats| {
+                let written =
+                    Written { addresses: addresses(written), time: Instant::now(), repeats };
+                written.pause(addresses(published).into_iter()).as_secs()
+            })
+        };
+        assert_eq!(seconds(&[1, 2], &[101]), [10, 40, 160, 640, 1800, 1800]);
+        assert_eq!(seconds(&[101], &[]), [10; 6]);
+        assert_eq!(seconds(&[101, 102], &[101]), [10; 6]);
     }
 
     #[test]

@@ -2,4 +2,5 @@
 
 pub(crate) mod dns_pods;
 pub(crate) mod endpoints;
+pub(crate) mod leases;
 pub(crate) mod objects;

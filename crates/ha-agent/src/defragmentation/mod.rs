@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use self::cluster::{Cluster, failed, observe, status};
-use crate::daemon::{self, log};
+use crate::daemon::{self, Patience, log};
 use crate::error::{AgentError, chain};
 use crate::files::path_handle::Root;
 use crate::server::lock::{Asker, hold_for_service};
@@ -49,7 +49,7 @@ pub(crate) fn run(settings: &Settings, root: Option<&Path>) -> io::Result<()> {
     let root = Root::open(root).map_err(io::Error::other)?;
     let schedule = Schedule::new(&settings.policy.schedule, &settings.policy.time_zone);
     let schedule = schedule.map_err(io::Error::other)?;
-    daemon::run(Box::pin(follow(&root, settings, &schedule)))
+    daemon::run(Patience::Long, Box::pin(follow(&root, settings, &schedule)))
 }
 
 async fn follow(root: &Root, settings: &Settings, schedule: &Schedule) {

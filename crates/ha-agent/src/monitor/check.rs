@@ -37,7 +37,7 @@ pub(crate) struct Checker {
 }
 
 /// The checks of one backend. They reuse their connection, so each takes one round trip.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Session {
     at: SocketAddr,
     limit: Duration,
@@ -50,13 +50,21 @@ pub(crate) struct Session {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) text: String,
-    /// True if an API server has answered that it cannot use etcd. All others may be about to say the same.
-    pub(super) lacks_etcd: bool,
+    pub(super) answer: Answer,
+}
+
+/// The answer of a backend that has failed a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    None,
+    NotReady,
+    /// An API server cannot use etcd. All others may be about to say the same.
+    LacksEtcd,
 }
 
 impl Failure {
-    fn of(error: &dyn Error) -> Self {
-        Self { text: chain(error), lacks_etcd: false }
+    pub(super) fn of(error: &dyn Error) -> Self {
+        Self { text: chain(error), answer: Answer::None }
     }
 }
 
@@ -110,7 +118,7 @@ impl Session {
     /// Checks the backend once. A check that begins while another one waits gets a connection of its own.
     pub(crate) async fn check(&self) -> Result<(), Failure> {
         let late =
-            || Failure { text: format!("no answer within {:?}", self.limit), lacks_etcd: false };
+            || Failure { text: format!("no answer within {:?}", self.limit), answer: Answer::None };
         timeout(self.limit, self.ask()).await.map_err(|_| late())?
     }
 
@@ -131,7 +139,8 @@ impl Session {
             status => {
                 // An unready API server lists its checks, and prefixes the failed ones with `[-]`.
                 let lacks_etcd = String::from_utf8_lossy(&body).contains("[-]etcd");
-                Err(Failure { text: format!("status {status}"), lacks_etcd })
+                let answer = if lacks_etcd { Answer::LacksEtcd } else { Answer::NotReady };
+                Err(Failure { text: format!("status {status}"), answer })
             }
         }
     }

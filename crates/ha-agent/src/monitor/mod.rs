@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 pub(crate) use self::check::Checker;
-use self::check::Failure;
+use self::check::{Answer, Failure};
 use crate::daemon::log;
 use crate::proxy::Routing;
 
@@ -31,6 +31,9 @@ const HURRY: Duration = Duration::from_secs(10);
 
 /// The pause between two checks of a backend without clients, while no other is in doubt. A cluster may have thousands of nodes.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
+
+/// The length of an outage of all backends at which a monitor that backs off reaches its longest pause.
+const BACKOFF_TIME: Duration = Duration::from_secs(20);
 
 /// The longest wait for an event.
 const TICK: Duration = Duration::from_millis(250);
@@ -54,6 +57,8 @@ pub(crate) enum Event {
 #[derive(Debug)]
 pub(crate) struct Monitor {
     checker: Checker,
+    /// The pause between two checks in a long outage of all backends. It is zero unless the monitor backs off.
+    outage_pause: Duration,
     backends: BTreeMap<SocketAddr, Backend>,
     sender: tasks::Events,
     receiver: mpsc::UnboundedReceiver<(SocketAddr, Event)>,
@@ -66,6 +71,8 @@ struct Backend {
     pause: watch::Sender<Duration>,
     /// True if the last check that ended has passed.
     has_passed: bool,
+    /// True if that check was late.
+    was_late: bool,
     /// The time since which a check is late or has failed.
     in_doubt_since: Option<Instant>,
     /// The shortest time of a check on a new connection.
@@ -84,7 +91,14 @@ impl Backend {
 impl Monitor {
     pub(crate) fn new(checker: Checker) -> Self {
         let (sender, receiver) = mpsc::unbounded_channel();
-        Self { checker, backends: BTreeMap::new(), sender, receiver }
+        Self { checker, outage_pause: Duration::ZERO, backends: BTreeMap::new(), sender, receiver }
+    }
+
+    /// Makes the checks ever rarer while no backend passes. The pause is random, so that many nodes do not check in step.
+    pub(crate) fn backing_off(self) -> Self {
+        let random = ring::rand::generate(&ring::rand::SystemRandom::new());
+        let [jitter] = random.map_or([0], ring::rand::Random::expose);
+        Self { outage_pause: IDLE_PAUSE + Duration::from_millis(10) * jitter.into(), ..self }
     }
 
     /// Replaces the backends. Those that stay keep their history.
@@ -115,6 +129,10 @@ impl Monitor {
         let used = self.backends.iter().filter(|it| is_used(*it.0));
         let doubt = used.filter_map(|it| it.1.in_doubt_since).max();
         let checks = &self.checker.checks;
+        // `None` is the least value, so this is `None` while any backend passes.
+        let outage = self.backends.values().map(|it| Some(it.in_doubt_since?.elapsed())).min();
+        let share = outage.flatten().unwrap_or_default().div_duration_f32(BACKOFF_TIME).min(1.0);
+        let least = self.outage_pause.mul_f32(share);
         for (at, backend) in &self.backends {
             let pause = match doubt {
                 Some(since) if since.elapsed() < HURRY => {
@@ -123,6 +141,7 @@ impl Monitor {
                 None if !is_used(*at) => IDLE_PAUSE,
                 _ => Duration::from_millis(checks.interval),
             };
+            let pause = pause.max(least);
             backend.pause.send_if_modified(|it| std::mem::replace(it, pause) != pause);
         }
     }
@@ -164,6 +183,7 @@ impl Monitor {
         match event {
             Event::Passed { took, is_new_connection } => {
                 let was_interrupted = !backend.has_passed || INTERRUPTION <= took;
+                backend.was_late = Duration::from_millis(self.checker.checks.timeout) <= took;
                 (backend.has_passed, backend.in_doubt_since) = (true, None);
                 if is_new_connection {
                     backend.quickest = Some(backend.quickest.map_or(took, |it| it.min(took)));
@@ -186,7 +206,7 @@ impl Monitor {
                 backend.has_passed = false;
                 backend.in_doubt_since.get_or_insert_with(Instant::now);
                 routing.fail(at);
-                for (other, _) in others.iter().filter(|_| failure.lacks_etcd) {
+                for (other, _) in others.iter().filter(|_| failure.answer == Answer::LacksEtcd) {
                     routing.await_longer(at, *other);
                 }
                 if backend.last_failure.as_ref() != Some(&failure) {
@@ -203,6 +223,12 @@ impl Monitor {
     /// Returns true if the backend answers its checks.
     pub(crate) fn is_serving(&self, at: SocketAddr) -> bool {
         self.backends.get(&at).is_some_and(Backend::is_serving)
+    }
+
+    /// Returns true if the backend has passed its last check, and the next one is not overdue. That of a slow backend never is.
+    pub(crate) fn is_answering(&self, at: SocketAddr) -> bool {
+        let backend = self.backends.get(&at);
+        backend.is_some_and(|it| it.has_passed && (it.in_doubt_since.is_none() || it.was_late))
     }
 
     /// Returns the shortest time in which the backend has passed a check on a new connection.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::check::{Checker, Session};
+use super::check::{Answer, Checker, Failure, Session};
 use super::{Event, services};
 
 pub(super) type Events = mpsc::UnboundedSender<(SocketAddr, Event)>;
@@ -44,10 +44,11 @@ pub(super) async fn check(
                 }
                 Err(failure) => Event::Failed(failure.clone()),
             };
-            let has_failed = matches!(event, Event::Failed(_));
+            // Handshakes are costly for a server that is in trouble, so any answer keeps the connection.
+            let is_broken = matches!(&event, Event::Failed(it) if it.answer == Answer::None);
             send(&events, at, event);
             rest(&mut pause).await;
-            if has_failed {
+            if is_broken {
                 break;
             }
         }
@@ -62,14 +63,20 @@ async fn check_twice(
     on_late: impl FnOnce(),
 ) -> Event {
     let began = Instant::now();
+    // The slower of the two requests runs to its end, because cancelling it would close its connection.
+    let check = async || {
+        let session = session.clone();
+        let checked = tokio::spawn(async move { session.check().await }).await;
+        checked.unwrap_or_else(|error| Err(Failure::of(&error)))
+    };
     let again = async {
         sleep(patience).await;
         on_late();
-        session.check().await
+        check().await
     };
     let result = tokio::select! {
         biased;
-        result = session.check() => result,
+        result = check() => result,
         result = again => result,
     };
     result

@@ -22,13 +22,13 @@ fn healthy() -> (Monitor, Routing) {
 /// answer whether the host reaches Services.
 fn events(text: &str) -> Vec<(SocketAddr, Event)> {
     let passed = |took| Event::Passed { took, is_new_connection: false };
-    let failed = |lacks_etcd| Event::Failed(Failure { text: String::new(), lacks_etcd });
+    let failed = |answer| Event::Failed(Failure { text: String::new(), answer });
     let event = |(prefix, name): (char, char)| match prefix {
         '?' => Event::Late,
         '~' => passed(INTERRUPTION),
-        '!' => failed(true),
+        '!' => failed(Answer::LacksEtcd),
         '+' | '-' => Event::Services(Some(prefix == '+')),
-        _ if name.is_uppercase() => failed(false),
+        _ if name.is_uppercase() => failed(Answer::None),
         _ => passed(Duration::ZERO),
     };
     let pairs = [' '].into_iter().chain(text.chars()).zip(text.chars());
@@ -92,4 +92,20 @@ fn checks_unused_backends_seldom() {
     assert_eq!(pauses(&monitor), [500, 5000, 5000]);
     monitor.judge(events("?a"), &mut routing);
     assert_eq!(pauses(&monitor), [250; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn backs_off_while_nothing_passes() {
+    let (monitor, mut routing) = healthy();
+    let mut monitor = monitor.backing_off();
+    let pause = |monitor: &Monitor| {
+        monitor.pace(|it| it == address('a'));
+        monitor.backends[&address('b')].pause.borrow().as_millis()
+    };
+    monitor.judge(events("!a!b!c"), &mut routing);
+    assert_eq!(pause(&monitor), 250);
+    tokio::time::advance(BACKOFF_TIME).await;
+    assert!((4990..7600).contains(&pause(&monitor)));
+    monitor.judge(events("c"), &mut routing);
+    assert_eq!(pause(&monitor), 500);
 }

@@ -6,7 +6,7 @@ use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use clients::kubernetes::{Api, CallError, Request};
+use clients::kubernetes::{Api, CallError, Credentials, Request};
 use formats::node::APPROVER_LEASE;
 use formats::renewal::Approver;
 use serde_json::json;
@@ -65,14 +65,18 @@ pub(super) async fn run(root: &Root, settings: &Approver) {
     }
 }
 
-/// Connects to the host's API server as an administrator, with a certificate that is valid for a few minutes.
+/// Connects to the host's API server as an administrator.
 pub(super) async fn connect(root: &Root, settings: &Approver) -> Result<Api, Box<dyn Error>> {
-    let Approver { server, pki, group, .. } = settings;
-    let (stream, _) = forward::connect(&server.to_string()).await?;
+    let (stream, _) = forward::connect(&settings.server.to_string()).await?;
+    Ok(Api::open(stream, settings.server.ip(), &credentials(root, settings)?).await?)
+}
+
+/// Issues the credentials of an administrator, which are valid for a few minutes.
+pub(super) fn credentials(root: &Root, settings: &Approver) -> Result<Credentials, Box<dyn Error>> {
+    let Approver { pki, group, .. } = settings;
     let ca = super::find(root, &HostPath::parse(format!("{pki}/ca").as_bytes())?)?;
     let trusted = read_pem(root, format!("{pki}/ca.crt").as_bytes())?;
-    let credentials = super::credentials(&ca, &trusted, group, clock::now())?;
-    Ok(Api::open(stream, server.ip(), &credentials).await?)
+    Ok(super::credentials(&ca, &trusted, group, clock::now())?)
 }
 
 impl State<'_> {

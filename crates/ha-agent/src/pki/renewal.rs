@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clients::etcd::{Api, CallError};
 use formats::renewal::{Approver, Settings};
+use futures_util::future::OptionFuture;
 use rustix::fs::Mode;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -16,7 +17,8 @@ use super::ca::Ca;
 use super::leaf::Leaf;
 use crate::backup::snapshot::{credentials, read_pem};
 use crate::cluster::endpoints;
-use crate::daemon::{self, log};
+use crate::cluster::leases::Leases;
+use crate::daemon::{self, Patience, log};
 use crate::error::{AgentError, chain};
 use crate::files::owner::Owner;
 use crate::files::path_handle::{HostPath, Root};
@@ -52,7 +54,14 @@ pub(crate) fn renew_certificates(settings: &Settings, root: Option<&Path>) -> io
             Box::pin(work_in_cluster(&renewal.root, root, it)).await;
         }
     };
-    daemon::run(async { tokio::join!(renew, in_cluster).0 })
+    let leases = settings
+        .approver
+        .as_ref()
+        .map(|it| Leases::new(&renewal.root, it, || approver::credentials(&renewal.root, it)));
+    let hand_over = OptionFuture::from(leases.as_ref().map(|it| Box::pin(it.run())));
+    let finish = OptionFuture::from(leases.as_ref().map(|it| Box::pin(it.finish())));
+    let work = async { tokio::join!(renew, in_cluster, hand_over).0 };
+    daemon::run_with_end(Patience::Short, work, async { finish.await.unwrap_or_default() })
 }
 
 /// Does the further work of a control plane node. `prefix` is the root directory of a local host.

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::pool::Pool;
 use super::routing::INTERVAL;
-use crate::daemon::{self, in_background, log, log_once, read_json};
+use crate::daemon::{self, Patience, in_background, log, log_once, read_json};
 use crate::monitor::{Checker, Monitor};
 use crate::options::ApiProxy;
 
@@ -35,7 +35,7 @@ pub(crate) fn run_for_api(args: &ApiProxy) -> io::Result<()> {
     let pool = Arc::new(Pool::default());
     pool.state().set(&first.servers);
     let (settings, endpoint) = (watch::Sender::new(first), watch::Sender::new(Vec::new()));
-    daemon::run(async {
+    daemon::run(Patience::Short, async {
         let others = async {
             tokio::join!(
                 follow_settings(&args.settings, &settings),
@@ -105,7 +105,7 @@ async fn steer(
     endpoint: &watch::Sender<Vec<SocketAddr>>,
 ) {
     let checks = Checks::of_api_servers(settings.borrow().ca.clone());
-    let mut monitor = Monitor::new(Checker::new(checks).accepting_denial());
+    let mut monitor = Monitor::new(Checker::new(checks).accepting_denial()).backing_off();
     loop {
         {
             let (mut state, withheld) = (pool.state(), monitor.withheld());

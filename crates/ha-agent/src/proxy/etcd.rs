@@ -23,7 +23,7 @@ use super::checks;
 use super::members::Members;
 use super::pool::Pool;
 use super::routing::INTERVAL;
-use crate::daemon::{self, in_background, log, read_json as read, write};
+use crate::daemon::{self, Patience, in_background, log, read_json as read, write};
 use crate::options::EtcdProxy;
 
 /// The file in the state directory that holds [`Members`].
@@ -65,7 +65,7 @@ pub(crate) fn run_for_etcd(args: &EtcdProxy) -> io::Result<()> {
         has_forwarded: AtomicBool::new(false),
     });
     let (clients, status) = (listen(SERVER_NAME)?, listen(STATUS_SOCKET)?);
-    daemon::run(async {
+    daemon::run(Patience::Short, async {
         proxy.use_members(false);
         let forward = async |proxy: Arc<Proxy>, client| proxy.pool.forward(client).await;
         let report = async |proxy: Arc<Proxy>, mut client: UnixStream| {

@@ -218,6 +218,11 @@ mod tests {
     }
 
     #[test]
+    fn cuts_backend_that_takes_a_second_to_answer() {
+        check(&"abc bc bc bc bc ".repeat(2), "a4", "bca");
+    }
+
+    #[test]
     fn cuts_all_connections_after_lost_leader() {
         check("abc - - - - +BC bc bc", "a7 b6 c6", "bca");
     }

@@ -138,9 +138,13 @@ async fn end(
     if let Ok(done) = timeout(GRACE, &mut stopping).await {
         return done;
     }
-    // The unit may have just stopped, so ignore errors. The result of `stopping` decides.
-    let _ = systemctl(&["kill", "--signal=SIGKILL", "--", unit], LIMIT, None).await;
+    kill(unit).await;
     stopping.await
+}
+
+/// Has systemd send SIGKILL to the processes of a unit. Ignores errors, because the unit may have just stopped.
+pub(crate) async fn kill(unit: &str) {
+    let _ = systemctl(&["kill", "--signal=SIGKILL", "--", unit], LIMIT, None).await;
 }
 
 /// Checks the exit status of `systemctl`. A failure during system shutdown becomes `GoingDown`, because the same command may succeed
@@ -152,7 +156,8 @@ async fn judge(ended: program::Ended, doing: &str) -> Result<program::Ended, Age
     }
 }
 
-async fn is_going_down() -> bool {
+/// Returns true if the host shuts down or reboots.
+pub(crate) async fn is_going_down() -> bool {
     let reported = run("systemctl", &["is-system-running"], STATE_LIMIT, None).await;
     reported.is_ok_and(|it| ends(&String::from_utf8_lossy(&it.stdout)))
 }
@@ -198,7 +203,7 @@ pub(crate) async fn observe(root: &Root, units: &[String]) -> Result<Vec<Unit>, 
 }
 
 /// Asks the service manager for the states of all units at once.
-async fn states(root: &Root, units: &[String]) -> Result<Vec<Unit>, AgentError> {
+pub(crate) async fn states(root: &Root, units: &[String]) -> Result<Vec<Unit>, AgentError> {
     for unit in units {
         name::unit(unit)?;
     }

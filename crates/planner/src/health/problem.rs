@@ -112,6 +112,8 @@ pub enum Fault {
     },
     /// The backend of this name gets no new clients, because its host does not reach Services.
     Withholds(String),
+    /// A load balancer has nearly as many clients as it may have.
+    NearlyFull(formats::balancer::Load),
     /// A kernel setting of a node does not have the value that pods need, or will lose it.
     Sysctl(Overridden),
 }
@@ -178,6 +180,7 @@ impl Fault {
                 | Self::LacksProxy { .. }
                 | Self::SilentPeer { .. }
                 | Self::Withholds(_)
+                | Self::NearlyFull(_)
                 | Self::Sysctl(Overridden { stops_traffic: false, .. })
         )
     }
@@ -203,6 +206,7 @@ impl Fault {
             Self::SharedAddress(_) => "holds the virtual IP together with another node",
             Self::UnheldAddress(_) => "does not take the virtual IP, and no node holds it",
             Self::VrrpFault => "cannot take over the virtual IP",
+            Self::NearlyFull(_) => "is close to its limit of connections",
             Self::QuotaNearlyFull(_) => "is close to its quota",
             Self::DiskNearlyFull { .. } => "is running out of disk space",
             Self::LoopbackExpires(_) => "needs a restart before its loopback certificate expires",
@@ -292,10 +296,13 @@ impl Fault {
                 "Apply the etcd cluster and the control plane while every member runs. The proxy cannot be used with `--egress-selector-config-file`, or if the name constraints of etcd's CA forbid the DNS name `etcd-member`.".to_owned()
             }
             Self::SilentPeer { .. } => {
-                "Allow that TCP port between the load balancers. Without it the virtual IP still moves when its holder fails, but watches notice that only after 30 s or more.".to_owned()
+                "Allow that TCP port between the load balancers. Without it the virtual IP still moves when its holder fails, but watches notice that only after 30 s or more. A node that reaches the others, but admits none of them, does not take the address while they work.".to_owned()
             }
             Self::Withholds(_) => {
                 "Make that host a node, or repair its kube-proxy and pod network. Until then, its API server gets new clients only if no other is available.".to_owned()
+            }
+            Self::NearlyFull(_) => {
+                "Raise `max_connections` and apply. At the limit, HAProxy makes new clients wait, and Nginx turns them away.".to_owned()
             }
             Self::Sysctl(it) => it.advice(),
         }
@@ -313,6 +320,7 @@ impl Fault {
                 "its host does not reach Services, so webhooks would fail".to_owned()
             }
             Self::SharedAddress(address) | Self::UnheldAddress(address) => address.to_string(),
+            Self::NearlyFull(load) => format!("{} of {}", load.clients, load.limit),
             Self::QuotaNearlyFull(percent) => format!("{percent} % used"),
             Self::DiskNearlyFull { path, percent } => format!("{percent} % used at {path}"),
             Self::LoopbackExpires(days) => format!("running for {days} of {LOOPBACK_DAYS} days"),

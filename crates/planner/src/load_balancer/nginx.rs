@@ -33,6 +33,8 @@ pub(super) fn nginx(desired: &Desired, placement: &Placement, files: &Files) -> 
 
 /// Renders the file with a single worker, which is enough for API servers. One worker has an exact count of all connections, and each
 /// reload leaves one old process behind instead of one per processor.
+///
+/// `limit_conn` leaves room for the liveness check. Its key is the worker, because the count of a killed worker is never lowered.
 fn text(desired: &Desired, placement: &Placement, files: &Files, digest: &str) -> String {
     let (timeouts, listens) = (&desired.timeouts, desired.binds(placement));
     let balance = match desired.balance {
@@ -58,11 +60,15 @@ events {{
 }}
 
 stream {{
+    limit_conn_zone $pid zone=clients:1m;
+
     upstream back {{
 {balance}{servers}    }}
 
     server {{
-{listen}        proxy_pass back;
+{listen}        limit_conn clients {clients};
+        limit_conn_log_level info;
+        proxy_pass back;
         proxy_connect_timeout {connect};
         proxy_timeout {tunnel};
         proxy_socket_keepalive on;
@@ -78,6 +84,7 @@ stream {{
         pid = files.pid(),
         drain = timeouts.drain,
         connections = desired.open_files(),
+        clients = desired.max_connections,
         connect = timeouts.connect,
         tunnel = timeouts.tunnel,
         alive = Files::ALIVE,
@@ -113,6 +120,7 @@ pub(super) fn service(desired: &Desired, files: &Files) -> Service {
 
 #[cfg(test)]
 mod tests {
+    use formats::balancer::Capacity;
     use formats::service::{Definition, parse, render_released};
 
     use super::*;
@@ -141,6 +149,8 @@ events {
 }
 
 stream {
+    limit_conn_zone $pid zone=clients:1m;
+
     upstream back {
         least_conn;
         server 10.0.0.21:6443 max_fails=1 fail_timeout=1s;
@@ -150,6 +160,8 @@ stream {
 
     server {
         listen 10.0.0.100:6443 so_keepalive=on;
+        limit_conn clients 8000;
+        limit_conn_log_level info;
         proxy_pass back;
         proxy_connect_timeout 300ms;
         proxy_timeout 14400000ms;
@@ -167,6 +179,8 @@ stream {
     fn renders_readable_nginx_file() {
         let found = rendered(with_virtual_ip());
         assert_eq!(found.text, WHOLE.replace("DIGEST", &found.digest.to_string()));
+        let fronts = vec!["10.0.0.100:6443".parse().unwrap()];
+        assert_eq!(Capacity::of(&found.text), Some(Capacity { fronts, limit: 8000 }));
         let source = rendered(Spec { balance: Balance::Source, ..spec() }).text;
         assert!(source.contains("\n        hash $remote_addr consistent;\n        server "));
     }

@@ -105,7 +105,7 @@ fn read(text: &str, specified: &Spec) -> (Spec, SocketAddr) {
             tunnel: milliseconds(value(defaults, "timeout tunnel")),
             drain: milliseconds(value(global, "hard-stop-after")),
         },
-        max_connections: value(global, "maxconn")[0].parse().unwrap(),
+        max_connections: value(defaults, "maxconn")[0].parse().unwrap(),
         metrics_port: metrics.map(|it| it.parse::<SocketAddr>().unwrap().port()),
         ..specified.clone()
     };
@@ -125,7 +125,7 @@ fn judge_nginx(text: &str) -> formats::nginx::Status {
             continue;
         }
         let rest = line.strip_suffix([';', '{', '}']).unwrap();
-        let rest = rest.replace("$remote_addr", "");
+        let rest = rest.replace("$remote_addr", "").replace("$pid", "");
         assert!(!rest.contains([';', '{', '}', '"', '\'', '\\', '#', '$']), "{line}");
     }
     formats::nginx::Status::parse(&status.unwrap()).unwrap()

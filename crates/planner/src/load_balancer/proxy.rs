@@ -26,6 +26,9 @@ const HALF_CLOSED: &str = "30s";
 /// The number of reloads that an old process survives. Since HAProxy 3.1 the default is 50, which would cut watches on a busy day.
 const MAX_OLD_PROCESS_RELOADS: u32 = 100_000;
 
+/// The connections of the liveness check and of the metrics, each. They come on top of the clients, so a full proxy still counts as alive.
+const RESERVE: u32 = 100;
+
 /// A hash of the configuration that a proxy has loaded. For HAProxy it excludes the backends, which change at runtime.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(String);
@@ -74,6 +77,8 @@ fn ca(desired: &Desired) -> &str {
 }
 
 /// Renders everything except the `server` lines, which can be appended to the final section.
+///
+/// Without `no strict-limits`, HAProxy would refuse the open-file limit of a process that an earlier provider version has started.
 fn frame(desired: &Desired, placement: &Placement, files: &Files, description: &str) -> String {
     let (timeouts, check, checks) = (&desired.timeouts, &desired.check, checks(desired, files));
     // `transparent` lets HAProxy bind to the virtual IP while another node holds it.
@@ -84,7 +89,8 @@ fn frame(desired: &Desired, placement: &Placement, files: &Files, description: &
         "\
 {HEADER}{line}global
     description {description}
-    maxconn {connections}
+    maxconn {all_connections}
+    no strict-limits
     hard-stop-after {drain}
     mworker-max-reloads {MAX_OLD_PROCESS_RELOADS}
     stats socket unix@{admin} mode 600 level admin expose-fd listeners
@@ -110,12 +116,14 @@ frontend front
 
 frontend probe
     mode http
+    maxconn {RESERVE}
     timeout client {HALF_CLOSED}
     bind unix@{probe} mode 666
     monitor-uri /alive
 ",
         line = checks.line(),
         connections = desired.max_connections,
+        all_connections = desired.max_connections + 2 * RESERVE,
         drain = timeouts.drain,
         admin = Files::ADMIN,
         identity = if placement.is_local { "" } else { IDENTITY },
@@ -131,6 +139,7 @@ frontend probe
             "
 frontend metrics
     mode http
+    maxconn {RESERVE}
     timeout client {HALF_CLOSED}
     bind {}
 {}    http-request use-service prometheus-exporter if {{ path /metrics }}
@@ -232,6 +241,8 @@ impl fmt::Display for Digest {
 
 #[cfg(test)]
 mod tests {
+    use formats::balancer::Capacity;
+
     use super::*;
     use crate::load_balancer::Spec;
     use crate::load_balancer::samples::{files, spec, with_virtual_ip};
@@ -246,7 +257,8 @@ mod tests {
 # Health checks: {"page":{"authority":"/etc/balancer-api/ca-874cdb61.crt","server_name":"kubernetes","path":"/readyz"},"interval":500,"fast_interval":250,"timeout":300,"fall":2,"rise":2,"connect":300}
 global
     description DIGEST
-    maxconn 8000
+    maxconn 8200
+    no strict-limits
     hard-stop-after 3600000ms
     mworker-max-reloads 100000
     stats socket unix@admin.sock mode 600 level admin expose-fd listeners
@@ -276,12 +288,14 @@ frontend front
 
 frontend probe
     mode http
+    maxconn 100
     timeout client 30s
     bind unix@alive.sock mode 666
     monitor-uri /alive
 
 frontend metrics
     mode http
+    maxconn 100
     timeout client 30s
     bind 10.0.0.11:8404
     http-request use-service prometheus-exporter if { path /metrics }
@@ -309,6 +323,8 @@ backend back
         let found = first(Spec { metrics_port: Some(8404), ..with_virtual_ip() });
         let text = WHOLE.replace("DIGEST", &found.digest.to_string()).replace("OPTIONS", OPTIONS);
         assert_eq!(found.text, text);
+        let fronts = vec!["10.0.0.100:6443".parse().unwrap()];
+        assert_eq!(Capacity::of(&text), Some(Capacity { fronts, limit: 8000 }));
     }
 
     #[test]

@@ -175,6 +175,10 @@ const ENV: &str = "/usr/bin/env";
 /// The restart delay of a proxy. It is short, because clients are not served until the proxy runs again.
 pub(super) const RESTART_DELAY: Duration = Duration::from_millis(200);
 
+/// The descriptors that HAProxy reserves beyond those that it needs for its clients: three for each processor, and two for each other
+/// connection.
+const SPARE_FILES: u64 = 1900;
+
 /// The stop timeout of a proxy, which normally stops its processes immediately.
 pub(super) const PROXY_STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -211,7 +215,7 @@ fn haproxy(desired: &Desired, files: &Files) -> Service {
     it.runtime_directories = files.runtime_directories();
     it.start = Start::Notify;
     it.reload = Some(Signal::Usr2);
-    it.open_files = Some(desired.open_files());
+    it.open_files = Some(desired.open_files() + SPARE_FILES);
     (it.restart_delay, it.stop_timeout) = (RESTART_DELAY, PROXY_STOP_TIMEOUT);
     if !files.is_local {
         it.after = vec!["network-online.target".to_owned()];
@@ -340,7 +344,7 @@ mod tests {
             "Restart=always",
             "RestartSec=200ms",
             "TimeoutStopSec=10s",
-            "LimitNOFILE=16100",
+            "LimitNOFILE=18000",
             "ProtectSystem=strict",
             "CapabilityBoundingSet=CAP_NET_BIND_SERVICE CAP_SETUID CAP_SETGID CAP_SYS_CHROOT CAP_KILL",
         ] {

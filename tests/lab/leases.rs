@@ -1,0 +1,89 @@
+//! Tests that a host which is alive hands over the leases of its controllers, without an apply.
+
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use harness::engine::Engine;
+use harness::lab::control_plane::ControlPlaneEnv;
+use harness::processes::until;
+
+use crate::control_plane_faults::{holder, leader};
+
+const CONTROLLERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
+const NODES: [usize; 2] = [1, 2];
+
+/// The time limit of a handover. The checks take 1.5 s, and a standby tries for the lease every 2 to 4.4 s. A lease lasts 15 s.
+const HANDOVER: Duration = Duration::from_secs(10);
+
+fn signal(on: &ControlPlaneEnv, host: usize, program: &str, signal: &str) {
+    on.on.lab.ssh(host, &format!("systemctl kill -s {signal} {program}-prod"));
+}
+
+/// Waits until both nodes work, and until their services know the leaders.
+fn settle(on: &ControlPlaneEnv) {
+    for host in NODES {
+        on.until_ready(host);
+    }
+    for component in CONTROLLERS {
+        leader(on, component);
+    }
+    sleep(Duration::from_secs(8));
+}
+
+/// Causes a fault on the host of the leading controller manager. Returns the time until each leader there has a successor.
+fn stall(on: &ControlPlaneEnv, what: &str, fault: impl FnOnce(usize) + Send) -> Duration {
+    settle(on);
+    let host = leader(on, CONTROLLERS[0]);
+    let affected = CONTROLLERS.into_iter().filter(|component| leader(on, component) == host);
+    let before: Vec<_> = affected.map(|component| (component, holder(on, component))).collect();
+    let began = Instant::now();
+    let took = scope(|scope| {
+        scope.spawn(|| fault(host));
+        for (component, previous) in before {
+            until("a successor", || {
+                holder(on, component).filter(|it| Some(it) != previous.as_ref())
+            });
+        }
+        began.elapsed()
+    });
+    let log = on.on.lab.ssh(host, "journalctl -n 12 -u renew-certificates-kubernetes-prod");
+    eprintln!("{what}: {took:?}\n{log}");
+    took
+}
+
+#[test]
+#[ignore = "minutes: run by `make soak`"]
+fn hands_over_leases_of_living_host() {
+    let Some(on) = &ControlPlaneEnv::new(Engine::Tofu, 3) else { return };
+    on.spec(&[("a", NODES[0]), ("b", NODES[1])], "");
+    on.on.at.apply();
+
+    settle(on);
+    let before = CONTROLLERS.map(|component| holder(on, component));
+    for action in ["STOP", "CONT"] {
+        for host in NODES {
+            signal(on, host, "kube-apiserver", action);
+        }
+        sleep(Duration::from_secs(4));
+    }
+    assert_eq!(CONTROLLERS.map(|it| holder(on, it)), before, "a common pause moves no lease");
+
+    let frozen =
+        stall(on, "the API server is frozen", |host| signal(on, host, "kube-apiserver", "STOP"));
+    for host in NODES {
+        signal(on, host, "kube-apiserver", "CONT");
+    }
+    let stalls = [
+        frozen,
+        stall(on, "the API server is killed", |host| signal(on, host, "kube-apiserver", "KILL")),
+        stall(on, "the controllers are killed", |host| {
+            for component in CONTROLLERS {
+                signal(on, host, component, "KILL");
+            }
+        }),
+        stall(on, "the host reboots", |host| on.on.lab.reboot(host)),
+    ];
+    assert!(stalls.iter().all(|it| *it < HANDOVER), "{stalls:?}");
+    settle(on);
+    on.on.at.plan_is_empty();
+}

@@ -1,0 +1,161 @@
+//! Tests that one node that half works does not take the virtual IP from the clients.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use harness::backend::Client;
+use harness::engine::Engine;
+use harness::lab::network::End;
+use harness::processes::{until, until_within};
+
+use super::clients::{Listeners, PEER_PORT};
+use super::faults::FAILOVER;
+use super::front::{Front, LBS};
+use crate::health::status;
+
+const BOTH: [usize; 2] = [0, 1];
+const BACKENDS: usize = 2;
+
+/// The time limit for a node to gather evidence against itself and to give up the virtual IP.
+const INSIGHT: Duration = Duration::from_secs(15);
+
+/// The rules of `ufw enable`, with SSH allowed.
+const FIREWALL: &str = "nft 'table inet wall { chain input { type filter hook input priority 0; policy drop; \
+                        iif lo accept; meta l4proto tcp ct state established accept; tcp dport 22 accept; }; }'";
+
+fn front() -> Option<Front> {
+    let on = Front::new(Engine::Tofu, 3)?;
+    on.spec(&LBS, &[0, 1, 2], "");
+    on.apply_until_clean("bring-up");
+    on.settled_on(&BOTH);
+    Some(on)
+}
+
+fn is_answered(on: &Front) -> bool {
+    let client = Client::connect_within(Duration::from_secs(1), on.to(), &on.trust);
+    client.and_then(|mut it| it.ask()).is_some()
+}
+
+/// Waits until only this host has the virtual IP, and then asserts that it stays there and that every request is answered.
+#[track_caller]
+fn serves_from(on: &Front, host: usize, fault: &str) {
+    let began = Instant::now();
+    // The fault takes a moment to show.
+    sleep(Duration::from_secs(2));
+    let is_settled = || (on.holders(&BOTH) == [host] && is_answered(on)).then_some(());
+    until_within(INSIGHT, fault, is_settled);
+    eprintln!("{fault}: settled after {:?}", began.elapsed());
+    for _ in 0..10 {
+        assert!(is_settled().is_some(), "{fault}");
+        sleep(Duration::from_millis(300));
+    }
+}
+
+#[track_caller]
+fn recovers_without_apply(on: &Front) {
+    until("the load balancer is healthy", || {
+        let status = status(&on.at);
+        (status.code == Some(0) && !status.has("cannot learn")).then_some(())
+    });
+}
+
+#[test]
+fn leaves_address_to_node_without_firewall() {
+    let Some(on) = &front() else { return };
+    // The first node has the higher priority. It is the holder in the second round, and the standby in the third.
+    for walled in [1, 0, 0] {
+        let was_holder = on.holders(&BOTH) == [walled];
+        on.lab.ssh(walled, FIREWALL);
+        serves_from(on, 1 - walled, &format!("a firewall on h{walled}, holder: {was_holder}"));
+        on.lab.ssh(walled, "nft delete table inet wall");
+        recovers_without_apply(on);
+    }
+    let (holder, _) = on.settled_on(&BOTH);
+    for host in BOTH {
+        on.lab.block_port(PEER_PORT, End::Anyone, End::Host(host));
+    }
+    let listeners = Listeners::of(on);
+    serves_from(on, holder, "the monitors' port is blocked on all nodes");
+    listeners.assert_cut(&[], FAILOVER);
+}
+
+#[test]
+fn leaves_address_to_node_that_is_not_cut_off() {
+    let Some(on) = &front() else { return };
+    let (holder, _) = on.settled_on(&BOTH);
+    let (survivor, listeners) = (1 - holder, Listeners::of(on));
+    // The second time, the node is the standby.
+    for fault in ["the holder is cut off", "the standby is cut off"] {
+        on.lab.partition(&[holder], &[survivor, BACKENDS]);
+        serves_from(on, survivor, fault);
+        on.lab.heal();
+        recovers_without_apply(on);
+    }
+    listeners.assert_cut(&["cp0", "cp1", "cp2"], FAILOVER);
+    let leftovers = format!("ss -Htn state established src {}", on.to());
+    until("the former holder has no clients", || {
+        on.lab.ssh(holder, &leftovers).trim().is_empty().then_some(())
+    });
+
+    on.lab.cut_power(holder);
+    sleep(Duration::from_secs(6));
+    on.servers.pause_etcd(&on.lab, &[0, 1, 2]);
+    sleep(Duration::from_secs(8));
+    assert_eq!(on.holders(&[survivor]), [survivor], "the last node never yields");
+}
+
+#[test]
+fn restarts_frozen_services() {
+    let Some(on) = &front() else { return };
+    let ((holder, _), listeners) = (on.settled_on(&BOTH), Listeners::of(on));
+    on.lab.ssh(holder, "pkill -STOP -x keepalived");
+    listeners.assert_cut(&["cp0", "cp1", "cp2"], INSIGHT);
+    serves_from(on, 1 - holder, "keepalived is frozen");
+    for (signal, limit) in [("KILL", 3), ("STOP", 30)] {
+        let before = on.pid(holder, "backend-monitor-api");
+        on.lab.ssh(holder, &format!("kill -{signal} {before}"));
+        until_within(Duration::from_secs(limit), "the monitor is restarted", || {
+            let now = on.pid(holder, "backend-monitor-api");
+            (now != "0" && now != before).then_some(())
+        });
+        sleep(Duration::from_secs(1));
+    }
+    recovers_without_apply(on);
+}
+
+#[test]
+fn wakes_live_client_among_dead_ones() {
+    let Some(on) = &front() else { return };
+    let (holder, _) = on.settled_on(&BOTH);
+    let virtual_ip = on.virtual_ip();
+    let (network, _) = virtual_ip.rsplit_once('.').unwrap();
+    // The clients connect from these last octets, and exit when their first connection ends.
+    let start_clients = |host: usize, octets: &str, connections: usize| {
+        let script = format!(
+            "@all = map {{ $own = \"{network}.$_\"; system qw(ip address add dev lo), $own; \
+             map {{ IO::Socket::INET->new(LocalAddr => $own, PeerAddr => \"{}\") or die }} 1..{connections} }} {octets}; \
+             system qw(touch /root/connected); sysread $all[0], $_, 1",
+            on.to()
+        );
+        std::fs::write(on.lab.hosts[host].root().join("root/clients.pl"), script).unwrap();
+        on.lab.ssh(
+            host,
+            "systemd-run --quiet --unit=clients perl -MIO::Socket::INET /root/clients.pl",
+        );
+        let connected = on.lab.hosts[host].root().join("root/connected");
+        until("the clients are connected", || connected.exists().then_some(()));
+    };
+    start_clients(holder, "130..189", 10);
+    // Clients are woken in the order of their addresses.
+    start_clients(BACKENDS, "240", 1);
+    sleep(Duration::from_secs(1));
+
+    on.lab.cut_power(holder);
+    let began = Instant::now();
+    on.lab.ssh(
+        BACKENDS,
+        "while systemctl -q is-active clients && [ $SECONDS -lt 60 ]; do sleep 0.1; done",
+    );
+    eprintln!("the live client noticed after {:?}", began.elapsed());
+    assert!(began.elapsed() < FAILOVER);
+}

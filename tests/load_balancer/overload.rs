@@ -1,0 +1,108 @@
+//! Tests that overload and failing backends do not make the agent's services add to the trouble.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use harness::backend::{Client, Server, Trust, ask, wait_until};
+use harness::engine::Engine;
+use harness::local_hosts::processes_of;
+use harness::processes::Daemon;
+use serde_json::json;
+
+use crate::load_balancer::workspace::Workspace;
+
+fn is_alive(on: &Workspace) -> bool {
+    let mut probe = Command::new(harness::agents::agent());
+    probe.args(["probe", "--socket", "./alive.sock"]);
+    probe.current_dir(on.root("lb1").join("run/haproxy-api")).status().unwrap().success()
+}
+
+/// Connects more clients than `max_connections` allows, and returns them.
+fn fill(on: &Workspace, engine: &str) -> (Client, Vec<TcpStream>) {
+    on.spec(&["lb1"], &["cp1", "cp2"], &format!("engine = \"{engine}\"\n  max_connections = 100"));
+    on.apply_until_clean();
+    let mut first = Client::connect(on.front("lb1"), &on.trust).unwrap();
+    assert!(first.ask().is_some());
+    let others = (0..170).map(|_| TcpStream::connect(on.front("lb1")).unwrap()).collect();
+    sleep(Duration::from_secs(3));
+    assert!(is_alive(on), "keepalived would give up the virtual IP");
+    assert!(first.ask().is_some());
+    on.plan().prints("is close to its limit of connections").prints("Raise `max_connections`");
+    (first, others)
+}
+
+#[test]
+fn makes_clients_of_full_haproxy_wait() {
+    let Some(on) = Workspace::new(Engine::Tofu) else { return };
+    let clients = fill(&on, "haproxy");
+    let mut waiting = Client::connect(on.front("lb1"), &on.trust).unwrap();
+    drop(clients);
+    assert!(waiting.ask().is_some());
+}
+
+#[test]
+fn keeps_full_nginx_alive() {
+    let Some(on) = Workspace::with_nginx(Engine::Tofu) else { return };
+    drop(fill(&on, "nginx"));
+    wait_until("new clients are served", || ask(on.front("lb1"), &on.trust).is_some());
+}
+
+#[test]
+fn admits_new_clients_while_all_backends_are_slow() {
+    let Some(on) = Workspace::new(Engine::Tofu) else { return };
+    on.spec(&["lb1"], &["cp1", "cp2"], "");
+    on.apply_until_clean();
+    // HAProxy has not seen a client yet, like a new holder of the virtual IP.
+    on.servers.values().for_each(|it| it.set_delay(Duration::from_millis(700)));
+    sleep(Duration::from_secs(5));
+    assert!(ask(on.front("lb1"), &on.trust).is_some());
+}
+
+#[test]
+fn reloads_nginx_seldom_for_flapping_backend() {
+    let Some(on) = Workspace::with_nginx(Engine::Tofu) else { return };
+    on.spec(&["lb1"], &["cp1", "cp2"], "engine = \"nginx\"");
+    on.apply_until_clean();
+    let config = on.root("lb1").join("run/haproxy-api/nginx.conf").display().to_string();
+    let master = processes_of(&config)[0].0.as_raw_nonzero();
+    let mut workers = BTreeSet::new();
+    for is_ready in [false, true].repeat(6) {
+        on.servers["cp1"].set_ready(is_ready);
+        sleep(Duration::from_millis(1500));
+        let output = Command::new("pgrep").args(["-P", &master.to_string()]).output().unwrap();
+        workers.extend(String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned));
+    }
+    assert!((2..=8).contains(&workers.len()), "{workers:?}");
+    // The backend that is on trial takes over if it is the only one.
+    on.servers["cp2"].set_ready(false);
+    wait_until("cp1 serves", || ask(on.front("lb1"), &on.trust).is_some_and(|it| it == "cp1"));
+}
+
+#[test]
+fn keeps_connection_of_node_proxy_to_unready_server() {
+    let free = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (trust, directory) = (Trust::new(), tempfile::tempdir().unwrap());
+    let server = Server::start("cp1", free(), &trust);
+    let [ca, settings] = ["ca.crt", "settings.json"].map(|it| directory.path().join(it));
+    fs::write(&ca, &trust.pem).unwrap();
+    let content = json!({"servers": [server.address], "endpoint": server.address, "ca": ca});
+    fs::write(&settings, content.to_string()).unwrap();
+    let proxy: SocketAddr = free();
+    let mut command = Command::new(harness::agents::agent());
+    let _proxy =
+        Daemon::start(command.arg("api-proxy").arg(settings).arg(proxy.port().to_string()));
+    wait_until("the proxy listens", || TcpStream::connect(proxy).is_ok());
+    let mut kubelet = Client::connect(proxy, &trust).unwrap();
+    assert!(kubelet.ask().is_some());
+
+    server.set_ready(false);
+    let (before, began) = (server.connections(), Instant::now());
+    sleep(Duration::from_secs(6));
+    let opened = server.connections() - before;
+    assert!(opened <= 2, "{opened} connections in {:?}", began.elapsed());
+    assert!(kubelet.ask().is_some());
+}
