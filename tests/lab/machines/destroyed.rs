@@ -84,9 +84,10 @@ fn replaces_all_machines_only_with_snapshot_that_stays() {
         on.etcdctl(0, &["put", "fruit", "apple"]);
         let copy = back_up(on);
         let new = machines(on, "a02 b12 c22");
+        configure(on, &new, "generation = 1, directory = \"/srv/etcd\"");
+        on.at.plan_fails().prints("The snapshot to restore would be destroyed");
         for (source, cause) in [
-            ("directory = \"/srv/etcd\"", "in a place that outlasts them"),
-            ("from = \"survivor\"", "No member would be left to restore from"),
+            ("from = \"survivor\"", "no member would be left to restore from"),
             ("file = \"missing.db\"", "No such file"),
         ] {
             configure(on, &new, &format!("generation = 1, {source}"));
