@@ -167,6 +167,17 @@ impl<P: SimulatedPrograms + AsMut<Programs>> Player for MemberProcess<P> {
     async fn answer(&self, question: Question) -> Result<Answer, Status> {
         let lost = || Status::unavailable("the connection is lost");
         let machines = self.machines.upgrade().ok_or_else(lost)?;
+        if question == Question::Hash {
+            let hash_time = {
+                let mut all = machines.programs();
+                let programs: &mut Programs = all.as_mut();
+                programs.hash_requests.push(Instant::now());
+                programs.hash_time
+            };
+            if !hash_time.is_zero() {
+                sleep(hash_time).await;
+            }
+        }
         let is_change = match question {
             Question::Status
             | Question::Members

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clients::etcd::Transfers;
 use clients::etcd::fake::identity;
@@ -34,6 +35,10 @@ pub(crate) struct Programs {
     pub(super) asked: usize,
     /// True if a control plane has written objects.
     pub(crate) has_objects: bool,
+    /// The time that a member needs to hash its data.
+    pub(crate) hash_time: Duration,
+    /// The times at which members were asked for a hash, oldest first.
+    pub(crate) hash_requests: Vec<Instant>,
 }
 
 #[derive(Clone)]

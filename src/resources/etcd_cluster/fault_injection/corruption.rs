@@ -1,5 +1,7 @@
 //! Members whose data differs. The member on the first host is the leader.
 
+use std::time::Duration;
+
 use serde_json::{Value as Json, json};
 
 use super::destroyed_machines::config;
@@ -148,4 +150,19 @@ async fn resumes_no_member_during_dispute() {
     let error = terraform.apply(&machines, Some(&spec("a1 b2 c3", json!({})))).await.unwrap_err();
     assert!(error.contains("different data (a against b)"), "{error}");
     assert!(!machines.changes()[before..].iter().any(|it| it.contains("etcd-prod.service")));
+}
+
+/// A member serves no client while it hashes its data, so the others must be free meanwhile.
+#[tokio::test(start_paused = true)]
+async fn hashes_one_member_at_a_time() {
+    let (machines, terraform) = healthy().await;
+    let hash_time = Duration::from_secs(1);
+    corrupt_leader(&machines);
+    raise_alarm(&machines);
+    machines.programs().hash_time = hash_time;
+    machines.programs().hash_requests.clear();
+    findings(&machines, &terraform).await;
+    let requests = machines.programs().hash_requests.clone();
+    assert!(3 <= requests.len(), "{requests:?}");
+    assert!(requests.windows(2).all(|pair| hash_time <= pair[1] - pair[0]), "{requests:?}");
 }
