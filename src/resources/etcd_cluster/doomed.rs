@@ -22,11 +22,11 @@ pub(crate) struct Doomed {
     pub(crate) gone: BTreeSet<String>,
     /// The machines without an `instance_id` that leave the cluster. They may keep running.
     pub(crate) leaving: BTreeSet<String>,
-    /// The gone machines that have answered the refresh.
+    /// The machines in `gone` that still answered at the last refresh.
     pub(crate) seen: BTreeSet<String>,
-    /// The seen machines that had data.
+    /// The machines in `seen` that had etcd data at that refresh.
     pub(crate) with_data: BTreeSet<String>,
-    /// The sentence that names the machines, if they are more than may fail.
+    /// The first sentence of the refusal, if the plan destroys more machines than the quorum can spare.
     pub(crate) excess: Option<String>,
     /// True if all planned machines exist. That is always so in the plan inside an apply.
     pub(crate) are_successors_known: bool,

@@ -104,7 +104,8 @@ pub(crate) fn old_machines<R: HostResource>(
 }
 
 /// Returns the keys in `prior` whose machines and disks are assumed to be gone before the provider runs: they have an `instance_id`, and
-/// their entry is removed, their ID changes, or both their ID is removed and their address changes. Terraform destroys such a machine before it updates the resources that use it.
+/// their entry is removed, their ID changes, or both their ID is removed and their address changes. Terraform destroys such a machine
+/// before it updates the resources that use it.
 ///
 /// An unknown ID counts as changed, so the plan that Terraform makes during the apply finds no more keys than the first plan.
 pub(crate) fn gone_machines<R: HostResource>(

@@ -13,10 +13,10 @@ use tokio::time::Instant;
 use super::peers::State;
 use crate::proxy::Routing;
 
-/// The time for which another node's lead makes this node yield.
+/// The time for which this node yields after it was last found without a backend while another node had one.
 const YIELD_TIME: Duration = Duration::from_secs(2);
 
-/// The number of answers after which a node that is not asked in return counts as unreachable. They take two seconds.
+/// This node counts as unreachable once a peer has answered it this many times, about two seconds, and no peer has asked it anything.
 const UNASKED: u8 = 10;
 
 /// The time without a backend after which a node without peers counts as cut off. It is longer than an election of etcd.
@@ -59,7 +59,7 @@ struct Other {
     /// The time of the last answer, if it said that the node can serve.
     could_serve: Option<Instant>,
     passes: u64,
-    /// The number of such answers in a row since any node has asked this one.
+    /// The number of answers in a row with "can serve" since any node has asked this one.
     unasked: u8,
 }
 

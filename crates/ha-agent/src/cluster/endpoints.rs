@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::objects::{Metadata, Port, Slice};
+use super::objects::{API_SLICE, Metadata, Port, Slice};
 use crate::daemon::{log, log_once};
 use crate::error::chain;
 use crate::monitor::Checker;
@@ -35,7 +35,7 @@ const GRACE: Duration = Duration::from_secs(10);
 /// The pause before a host repeats a write that somebody else has undone.
 const REPEAT_PAUSE: Duration = Duration::from_secs(10);
 
-/// The longest such pause for the withdrawal of a load balancer. It answers the host that has published it again.
+/// The longest pause before a host withdraws a load balancer again. Another host has published it in between, so it still works there.
 const MAX_WITHDRAWAL_PAUSE: Duration = Duration::from_mins(30);
 
 /// The longest wait for a change of the EndpointSlice.
@@ -172,7 +172,7 @@ impl Written {
 
 impl Keeper<'_> {
     async fn session(&mut self, api: &Api) -> Result<(), Box<dyn Error>> {
-        let (began, path) = (Instant::now(), format!("{SLICES}/kubernetes"));
+        let began = Instant::now();
         while began.elapsed() < MAX_SESSION_AGE {
             // The version of the list is recent, so a watch can begin at it.
             let mut list: Slices = api
@@ -194,7 +194,7 @@ impl Keeper<'_> {
             // The last API server that publishes its own address empties both objects when it stops.
             if is_due && (!is_repeated || published.is_empty()) {
                 let [slice, endpoints] = objects(&wanted);
-                api.request(Request::Apply(&slice), &path).await?;
+                api.request(Request::Apply(&slice), API_SLICE).await?;
                 api.request(Request::Apply(&endpoints), ENDPOINTS).await?;
                 log(&format!("the Service kubernetes leads to {wanted:?}"));
                 self.written = Some(Written { addresses: wanted, time: Instant::now(), repeats });

@@ -1,7 +1,7 @@
 //! The handover of the leader leases of this host's controllers, between applies.
 //!
 //! A lease is freed once its holder's process has exited, so that a standby need not wait for it to expire. The holder is killed if the
-//! host shuts down, or if another API server leaves the host's own behind.
+//! host shuts down, or if the host's API server fails its checks while another one passes them.
 #![expect(clippy::disallowed_methods, reason = "connects to API servers and controllers")]
 
 use std::cell::RefCell;
@@ -17,7 +17,7 @@ use futures_util::future::select_ok;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::objects::Slice;
+use super::objects::{API_SLICE, Slice};
 use crate::daemon::{log, log_once};
 use crate::error::chain;
 use crate::files::path_handle::Root;
@@ -25,8 +25,6 @@ use crate::monitor::{Checker, Monitor};
 use crate::proxy::Routing;
 use crate::system::process::{self, Stat};
 use crate::system::services;
-
-const SLICE: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";
 
 /// The pause between two reads of the leases.
 const READ_PAUSE: Duration = Duration::from_secs(2);
@@ -123,7 +121,8 @@ impl<'a, C: Fn() -> Result<Credentials, Failure>> Leases<'a, C> {
                 }
             }
             if !self.leaders.borrow().is_empty() {
-                let mut servers = api.get::<Slice>(SLICE).await?.unwrap_or_default().addresses();
+                let mut servers =
+                    api.get::<Slice>(API_SLICE).await?.unwrap_or_default().addresses();
                 servers.extend(self.settings.service.iter().flat_map(|it| &it.servers));
                 servers.insert(self.settings.server);
                 self.servers.replace(servers);
@@ -155,7 +154,7 @@ impl<'a, C: Fn() -> Result<Credentials, Failure>> Leases<'a, C> {
         Ok(state.ok_or("systemd did not report the unit")?.process)
     }
 
-    /// Kills the leaders whenever their API server is left behind, by the rule that moves the clients of a load balancer.
+    /// Kills the leaders whenever their API server fails while another works, by the rule that moves the clients of a load balancer.
     async fn follow_api_servers(&self) {
         let checks = Checks::of_api_servers(format!("{}/ca.crt", self.settings.pki));
         let mut monitor = Monitor::new(Checker::new(checks).accepting_denial());

@@ -79,6 +79,10 @@ pub(crate) struct SigningSpec {
     pub(crate) request: String,
 }
 
+/// The path of the `EndpointSlice` of the Service `kubernetes`.
+pub(crate) const API_SLICE: &str =
+    "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";
+
 /// An `EndpointSlice`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]

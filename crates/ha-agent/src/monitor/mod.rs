@@ -57,7 +57,7 @@ pub(crate) enum Event {
 #[derive(Debug)]
 pub(crate) struct Monitor {
     checker: Checker,
-    /// The pause between two checks in a long outage of all backends. It is zero unless the monitor backs off.
+    /// The pause to which the checks slow down while no backend passes. Zero, the default, keeps their pace; see [`Self::backing_off`].
     outage_pause: Duration,
     backends: BTreeMap<SocketAddr, Backend>,
     sender: tasks::Events,
@@ -225,7 +225,7 @@ impl Monitor {
         self.backends.get(&at).is_some_and(Backend::is_serving)
     }
 
-    /// Returns true if the backend has passed its last check, and the next one is not overdue. That of a slow backend never is.
+    /// Returns true if the backend has passed its last check. An overdue check counts against it only if the last one was on time.
     pub(crate) fn is_answering(&self, at: SocketAddr) -> bool {
         let backend = self.backends.get(&at);
         backend.is_some_and(|it| it.has_passed && (it.in_doubt_since.is_none() || it.was_late))

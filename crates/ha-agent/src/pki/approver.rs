@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::serving_request::{Reserved, check, names_in};
 use crate::backup::snapshot::read_pem;
 use crate::cluster::dns_pods::Spreader;
-use crate::cluster::objects::{Lease, Node, SigningRequest, Slice};
+use crate::cluster::objects::{API_SLICE, Lease, Node, SigningRequest, Slice};
 use crate::daemon::{log, log_once};
 use crate::error::chain;
 use crate::files::path_handle::{HostPath, Root};
@@ -140,10 +140,7 @@ impl State<'_> {
         let nodes: Vec<Node> = api.list("/api/v1/nodes", "").await?;
         let own = read_pem(self.root, format!("{}/apiserver.crt", self.settings.pki).as_bytes())?;
         let api_names = names_in(&own).ok_or("cannot parse the certificate of the API server")?;
-        let slice: Slice = api
-            .get("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes")
-            .await?
-            .unwrap_or_default();
+        let slice: Slice = api.get(API_SLICE).await?.unwrap_or_default();
         // With `service_endpoints`, the EndpointSlice has the load balancers instead of the API servers.
         let configured =
             self.settings.service.iter().flat_map(|it| it.servers.iter().chain(&it.balancers));
