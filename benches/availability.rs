@@ -1,7 +1,7 @@
 //! Benchmark of what Kubernetes clients see while an etcd member or a host fails. Writes its tables into docs/benchmarks.md.
 //!
 //! `cargo bench --bench availability` starts the hosts (`harness::lab`), for which it needs root. `AVAILABILITY_PARTS` selects some of
-//! `stacked`, `nodes`, `work`, `external` and `kubeadm`, separated by commas.
+//! `stacked`, `nodes`, `work`, `external`, `kubeadm` and `matrix`, separated by commas.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,
@@ -29,6 +29,7 @@ use harness::lab::clients::Lap;
 use harness::lab::cluster::VERSION as ETCD;
 use harness::lab::control_plane::VERSION;
 use harness::lab::kubeadm::Kubeadm;
+use harness::lab::matrix::{self, Proxy};
 use harness::lab::nodes::pool;
 use harness::lab::stacked::Stacked;
 use serde_json::json;
@@ -40,12 +41,13 @@ use self::report::{Result, outcome, report_part};
 type Part = fn() -> Option<Vec<String>>;
 
 /// The name of each part, the head of its table, and its function.
-const PARTS: [(&str, &str, Part); 5] = [
+const PARTS: [(&str, &str, Part); 6] = [
     ("stacked", HEAD, stacked),
     ("nodes", NODES_HEAD, nodes),
     ("work", HEAD, work),
     ("external", HEAD, external),
     ("kubeadm", HEAD, kubeadm),
+    ("matrix", MATRIX_HEAD, matrix),
 ];
 
 const HEAD: &str = "\
@@ -55,6 +57,10 @@ const HEAD: &str = "\
 const NODES_HEAD: &str = "\
 | clients | the host that loses power | failed writes | the last began after | watches |
 | --- | --- | ---: | ---: | ---: |";
+
+const MATRIX_HEAD: &str = "\
+| fault | with the role | without a role | Nginx, with the role | Nginx, without |
+| --- | ---: | ---: | ---: | ---: |";
 
 const THREE: [usize; 3] = [0, 1, 2];
 
@@ -260,6 +266,27 @@ fn saturate(lab: &Lab) {
         lab.ssh(host, &format!("for core in $(seq {cores}); do {command}; done"));
     }
     thread::sleep(SATURATION);
+}
+
+/// Measures the matrix of faults, and fails if a cell misses a requirement.
+fn matrix() -> Option<Vec<String>> {
+    let haproxy = matrix::run(Proxy::Haproxy, |_| true)?;
+    let nginx = matrix::run(Proxy::Nginx, |_| true)?;
+    let violations: Vec<_> =
+        haproxy.iter().chain(&nginx).flat_map(matrix::Outcome::violations).collect();
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+    let figures = |outcomes: &[matrix::Outcome], fault: &str, has_role: bool| {
+        let found =
+            outcomes.iter().find(|it| it.cell.fault() == fault && it.cell.has_role == has_role);
+        found.map(matrix::Outcome::figures).unwrap_or_default()
+    };
+    let faults = haproxy.iter().filter(|it| it.cell.has_role).map(|it| it.cell.fault());
+    let row = |fault: String| {
+        let columns = [&haproxy, &nginx]
+            .map(|all| [true, false].map(|has_role| figures(all, &fault, has_role)));
+        format!("| {fault} | {} |", columns.concat().join(" | "))
+    };
+    Some(faults.map(row).collect())
 }
 
 fn external() -> Option<Vec<String>> {

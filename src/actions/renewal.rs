@@ -1,11 +1,14 @@
 //! The service that renews the certificates of a resource on one host between applies.
 
+use std::collections::BTreeSet;
+
 use formats::renewal::Settings;
+use formats::service::{AgentService, Service};
 use host::{Host, HostError, Hosts};
 use planner::host::Certificates;
 
-use super::agent_service::AgentService;
 pub(super) use super::agent_service::Change;
+use super::agent_service::InlineService;
 
 /// The desired state of the renewal service on one host.
 pub(super) struct Renewal<'a> {
@@ -28,6 +31,19 @@ fn name(of: &str) -> String {
     format!("renew-certificates-{of}")
 }
 
+/// Lets the service write its certificates, and start the process that answers on the API server's port.
+fn permit(settings: &Settings, service: &mut Service) {
+    let paths = settings.certificates.iter().map(|(certificate, _)| certificate);
+    let directories = paths.filter_map(|path| Some(path.rsplit_once('/')?.0.to_owned()));
+    service.writable.extend(directories.collect::<BTreeSet<_>>());
+    let Some(approver) = &settings.approver else { return };
+    let capabilities = service.capabilities.get_or_insert_default();
+    capabilities.extend(["CAP_SETUID", "CAP_SETGID"].map(str::to_owned));
+    if approver.server.port() < 1024 {
+        capabilities.push("CAP_NET_BIND_SERVICE".to_owned());
+    }
+}
+
 impl Renewal<'_> {
     pub(super) fn unit(&self) -> String {
         unit(&self.of)
@@ -35,13 +51,14 @@ impl Renewal<'_> {
 
     /// Returns the change that the host needs.
     pub(super) async fn observe(&self, host: &Host, hosts: &Hosts) -> Result<Change, HostError> {
-        let service = AgentService {
+        let service = InlineService {
+            kind: &AgentService::RENEWAL,
             name: name(&self.of),
             description: format!("Renewal of the certificates of {}", self.of),
-            program: format!("{}/renewal/ha-agent", self.binaries),
-            subcommand: "renew-certificates",
+            binaries: self.binaries,
             root: self.root,
             settings: self.settings.clone(),
+            permit,
         };
         service.observe(host, hosts).await
     }

@@ -104,6 +104,15 @@ pub async fn run_service(
     Ok(())
 }
 
+/// Enables a unit, and clears its failures if it has any.
+pub(super) async fn prepare_start(host: &Locked, unit: &str) -> Result<(), HostError> {
+    let found = host.service(Action::Enable, unit).await?.unwrap_or_default();
+    if found.active == "failed" || 0 < found.restarts {
+        host.service(Action::ResetFailed, unit).await?;
+    }
+    Ok(())
+}
+
 /// Stops a service and removes its unit, environment file and stamp. Does nothing if they do not exist.
 pub async fn remove_service(host: &Locked, unit: &str) -> Result<(), HostError> {
     remove_service_by(host, unit, Action::Stop).await

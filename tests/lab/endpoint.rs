@@ -3,10 +3,18 @@
 
 use harness::engine::Engine;
 use harness::lab::endpoint::{BOTH, EndpointEnv, SERVERS};
-use harness::load::Load;
+use harness::load::{Lap, Load, PERSISTENT_CLIENTS};
 use rustix::process::Signal;
 
 use crate::load_balancer::faults::{DETECTION, FAILOVER, during};
+
+/// Asserts that restarts of API servers have cost only requests that were under way when the monitor closed their connections. All
+/// clients may use the same API server, and they send their requests at the same moments.
+#[track_caller]
+fn assert_only_cut(lap: &Lap, restarts: usize) {
+    assert!(lap.failed <= restarts * PERSISTENT_CLIENTS, "{lap:?}");
+    assert!(lap.failed_again == 0 && lap.slowest < DETECTION && lap.outage < DETECTION, "{lap:?}");
+}
 
 #[test]
 fn serves_clients_through_load_balancer() {
@@ -22,7 +30,7 @@ fn serves_clients_through_load_balancer() {
             on.lab().ssh(host, "systemctl restart kube-apiserver-prod");
             on.until_all_are_up();
         });
-        assert!(lap.failed <= 1, "{lap:?}");
+        assert_only_cut(&lap, 1);
     }
     let lap = during(&load, "an API server is killed", || {
         on.signal(1, Signal::KILL);
@@ -39,7 +47,7 @@ fn serves_clients_through_load_balancer() {
     let lap = during(&load, "an apply restarts every API server", || {
         on.control_plane.on.at.apply().prints("restart kube-apiserver on c");
     });
-    assert!(lap.failed <= SERVERS.len(), "{lap:?}");
+    assert_only_cut(&lap, SERVERS.len());
     on.control_plane.on.at.plan_is_empty();
 
     let holder = on.holder(&BOTH);

@@ -33,6 +33,7 @@ mod hosts;
 mod leases;
 mod load_balancer;
 mod machines;
+mod matrix;
 mod migration;
 mod needrestart;
 mod nodes;

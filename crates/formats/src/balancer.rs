@@ -5,6 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
+use crate::size::NEARLY_FULL_PERCENT;
+
 /// The name of the file with the [`Peers`], next to the proxy's configuration.
 pub const PEERS: &str = "peers.json";
 
@@ -69,6 +71,18 @@ pub struct Peers {
     pub fronts: Vec<SocketAddr>,
     /// The path of a file that exists while keepalived runs.
     pub keepalived: String,
+    /// The VRRP priority of this node. Earlier versions did not write it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority: Option<Priority>,
+}
+
+/// The VRRP priority of a node, which the monitor raises while the node has clients.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Priority {
+    /// The priority in keepalived's configuration.
+    pub configured: u8,
+    /// The path of the file whose number keepalived adds.
+    pub file: String,
 }
 
 /// The findings of a running monitor.
@@ -97,9 +111,9 @@ pub struct Load {
 }
 
 impl Load {
-    /// Returns true if the clients take at least 80 % of the limit.
+    /// Returns true if the clients take at least [`NEARLY_FULL_PERCENT`] of the limit.
     pub fn is_high(&self) -> bool {
-        4 * self.limit <= 5 * self.clients
+        usize::from(NEARLY_FULL_PERCENT) * self.limit <= 100 * self.clients
     }
 }
 

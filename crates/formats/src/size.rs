@@ -3,6 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+/// The usage in percent at which a quota, a disk or a load balancer is reported as nearly full.
+pub const NEARLY_FULL_PERCENT: u8 = 80;
+
 /// A number of bytes, displayed in the largest binary unit that it fills, such as `1.5 GiB`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size(pub u64);

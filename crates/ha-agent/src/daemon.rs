@@ -6,33 +6,33 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
+use formats::service::AgentService;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-pub(crate) use crate::watchdog::Patience;
 use crate::watchdog::Watchdog;
 
 /// The time limit for the last work of a service.
 const END_LIMIT: Duration = Duration::from_secs(4);
 
 /// Runs `work` under a watchdog, until it finishes or SIGTERM arrives. Does not wait for blocking tasks that are still running.
-pub(crate) fn run(patience: Patience, work: impl Future<Output = ()>) -> io::Result<()> {
-    run_with_end(patience, work, async {})
+pub(crate) fn run(kind: &AgentService, work: impl Future<Output = ()>) -> io::Result<()> {
+    run_with_end(kind, work, async {})
 }
 
 /// Like [`run`], and then runs `end` for a few seconds at most.
 pub(crate) fn run_with_end(
-    patience: Patience,
+    kind: &AgentService,
     work: impl Future<Output = ()>,
     end: impl Future<Output = ()>,
 ) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let ended = runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
-        let mut watchdog = Watchdog::start(patience);
+        let mut watchdog = Watchdog::start(kind.watchdog);
         tokio::select! {
             () = work => {}
             () = watchdog.feed() => {}

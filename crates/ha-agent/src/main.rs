@@ -18,6 +18,7 @@ mod error;
 mod facts;
 mod files;
 mod keepalived;
+mod lateness;
 mod monitor;
 mod network;
 mod options;

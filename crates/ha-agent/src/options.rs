@@ -1,8 +1,9 @@
 //! Parser of the agent's command line. Performs no I/O.
 
 use std::ffi::OsString;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::str::FromStr;
 use std::time::Duration;
 
 /// Default time without a heartbeat after which the agent exits.
@@ -25,6 +26,7 @@ usage: ha-agent serve --nonce TEXT [--root DIRECTORY] [--binaries DIRECTORY] [--
        ha-agent defragment SETTINGS [ROOT]
        ha-agent etcd-proxy SETTINGS-FILE STATE-DIRECTORY
        ha-agent api-proxy SETTINGS-FILE PORT
+       ha-agent answer SERVICE-ADDRESS
        ha-agent watch SECONDS
        ha-agent --version
 
@@ -51,6 +53,8 @@ pub(super) enum Subcommand {
     Defragment(Box<formats::defragmentation::Settings>, Option<PathBuf>),
     EtcdProxy(EtcdProxy),
     ApiProxy(ApiProxy),
+    /// Tell load balancers whether this host reaches the Service at this address.
+    Answer(SocketAddr),
     /// Kill the parent process if it gives no sign of life for this many seconds.
     Watch(u32),
     Version,
@@ -147,14 +151,9 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Sub
         "serve" => {}
         "supervise" => return supervised(arguments).map(Subcommand::Supervise),
         "probe" => return probed(arguments).map(Subcommand::Probe),
-        "await-address" => {
-            let address = arguments.next()?.to_str()?.parse().ok()?;
-            return arguments.next().is_none().then_some(Subcommand::AwaitAddress(address));
-        }
-        "watch" => {
-            let seconds = arguments.next()?.to_str()?.parse().ok()?;
-            return arguments.next().is_none().then_some(Subcommand::Watch(seconds));
-        }
+        "await-address" => return only(arguments).map(Subcommand::AwaitAddress),
+        "answer" => return only(arguments).map(Subcommand::Answer),
+        "watch" => return only(arguments).map(Subcommand::Watch),
         "follow-address" => {
             let address = arguments.next()?.to_str()?.parse().ok()?;
             let (program, arguments) = (arguments.next()?.into(), arguments.collect());
@@ -209,6 +208,12 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Sub
     let is_nonce = (8..=64).contains(&options.nonce.len())
         && options.nonce.bytes().all(|it| it.is_ascii_alphanumeric());
     (is_nonce && is_root(options.root.as_ref())).then_some(Subcommand::Serve(options))
+}
+
+/// Parses the only argument of a subcommand.
+fn only<T: FromStr>(mut arguments: impl Iterator<Item = OsString>) -> Option<T> {
+    let value = arguments.next()?.to_str()?.parse().ok()?;
+    arguments.next().is_none().then_some(value)
 }
 
 /// Completes a subcommand whose last, optional argument is the root directory of a local host.

@@ -55,6 +55,7 @@ pub(super) fn run() -> ExitCode {
         }
         Some(Subcommand::EtcdProxy(args)) => crate::proxy::run_for_etcd(&args),
         Some(Subcommand::ApiProxy(args)) => crate::proxy::run_for_api(&args),
+        Some(Subcommand::Answer(service)) => crate::monitor::services::run(service),
         Some(Subcommand::Watch(seconds)) => crate::watchdog::watch(seconds),
         Some(Subcommand::Version) => {
             writeln!(io::stdout(), "ha-agent {} format {FORMAT}", env!("CARGO_PKG_VERSION"))

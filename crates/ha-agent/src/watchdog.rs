@@ -20,24 +20,15 @@ use crate::daemon::log;
 /// The pause between two signs of life.
 const BEAT: Duration = Duration::from_secs(1);
 
-/// The number of missed signs of life after which a service is killed.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Patience {
-    /// For a service that waits only for the network.
-    Short = 20,
-    /// For a service that works with a disk that may be busy.
-    Long = 300,
-}
-
 /// The service's end of its watchdog.
 pub(crate) struct Watchdog(Option<Child>);
 
 impl Watchdog {
-    /// Starts the watchdog. If that fails, the service runs without one.
-    pub(crate) fn start(patience: Patience) -> Self {
+    /// Starts a watchdog that kills the service after `limit` missed signs of life. If that fails, the service runs without one.
+    pub(crate) fn start(limit: u32) -> Self {
         let mut command = Command::new("/proc/self/exe");
         command.as_std_mut().arg0("ha-watchdog");
-        command.arg("watch").arg((patience as u32).to_string()).stdin(Stdio::piped());
+        command.arg("watch").arg(limit.to_string()).stdin(Stdio::piped());
         let started = command.spawn();
         Self(started.inspect_err(|error| log(&format!("cannot start the watchdog: {error}"))).ok())
     }

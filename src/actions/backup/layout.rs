@@ -8,14 +8,14 @@ use formats::backup::{
     Cluster, Compression, Drill, Member, ObjectStore, Retention, Selection, Settings, Store,
     activity_path,
 };
-use formats::service::{self, Definition, Hardening, Service};
-use host::{File, HostName, Hosts};
+use formats::service::{AgentService, Hardening};
+use host::{HostName, Hosts};
 use planner::name::{ClusterName, Name};
+use sha256::Sha256;
 
+use crate::actions::agent_service::{Installation, unit_path};
 use crate::actions::{OwnedResource, etcd_client};
 
-/// Fixed path that represents the agent binary in a stamp, regardless of where it is installed.
-pub(super) const PROGRAM: &str = "/usr/local/lib/ha/backup/ha-agent";
 pub(in crate::actions) const SETTINGS: &str = "/etc/etcd-backup";
 /// File mode of the store's credentials file.
 pub(super) const KEYS_MODE: u32 = 0o600;
@@ -139,7 +139,7 @@ impl RunConfig {
     }
 
     pub(super) fn unit_path(&self) -> String {
-        format!("/etc/systemd/system/{}", self.unit())
+        unit_path(&self.unit())
     }
 
     pub(super) fn member_unit(&self) -> String {
@@ -172,7 +172,7 @@ impl HostLayout {
     /// Returns the path of the permanently installed agent, which outlives the agent of the provider's session. All backups on a host
     /// share it.
     pub(super) fn program(&self) -> String {
-        format!("{}/backup/ha-agent", self.binaries)
+        AgentService::BACKUP.program(&self.binaries)
     }
 
     fn settings(&self, run_config: &RunConfig) -> Settings {
@@ -206,42 +206,36 @@ impl HostLayout {
         settings
     }
 
-    /// Returns the desired settings file and unit, or `None` if the configuration cannot be expressed as a unit.
-    pub(super) fn files(&self, run_config: &RunConfig) -> Option<[File; 2]> {
-        let file = |path: String, content: String, mode| {
-            let content = content.into_bytes();
-            File { path, content, mode, ..File::default() }
-        };
+    /// Returns the desired service with the agent that has this digest, or `None` if the configuration cannot be expressed as a unit.
+    pub(super) fn installation(
+        &self,
+        run_config: &RunConfig,
+        agent: [u8; 32],
+    ) -> Option<Installation> {
         let root = &self.root;
-        let mut it = Service::new(
+        let mut it = AgentService::BACKUP.service(
             &run_config.service(),
             &format!("Backup {} of etcd {}", run_config.name, run_config.cluster),
             &format!("{root}{}", self.program()),
+            !root.is_empty(),
         );
-        let path = format!("{root}{}", run_config.settings_path());
-        it.arguments = ["backup", "--settings", &path].map(str::to_owned).to_vec();
+        it.arguments
+            .extend(["--settings".to_owned(), format!("{root}{}", run_config.settings_path())]);
         if root.is_empty() {
             it.after = vec!["network-online.target".to_owned(), run_config.member_unit()];
             it.wants = vec!["network-online.target".to_owned()];
-            // No path is hidden or read-only, because the snapshot directory may be anywhere, even on a disk that is mounted later.
-            // The etcd of a drill inherits these restrictions, which are a subset of those of a member.
-            it.hardening = [Hardening::Privileges].into();
-            // The user's command inherits them too, and may need a runtime that compiles code, such as Node.js.
-            if run_config.on_failure.is_empty() {
-                it.hardening.insert(Hardening::Memory);
-            }
-            // These allow reading the member's key, and writing to a directory that another user owns.
-            let capabilities = ["CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FOWNER"];
-            it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
         } else {
             it.arguments.extend(["--root", root].map(str::to_owned));
         }
-        // The inline unit has no `LimitCORE`, but the agent disables core dumps itself.
-        let unit = service::render_inline(&Definition::new(it).ok()?);
-        Some([
-            file(run_config.settings_path(), self.settings(run_config).print().ok()?, 0o600),
-            file(run_config.unit_path(), unit, 0o644),
-        ])
+        // The user's command inherits the restrictions, and may need a runtime that compiles code, such as Node.js.
+        if !run_config.on_failure.is_empty() {
+            it.hardening.remove(&Hardening::Memory);
+        }
+        let settings = self.settings(run_config).print().ok()?.into_bytes();
+        let mut installation =
+            Installation::new(&AgentService::BACKUP, it, self.program()).ok()?.with_agent(agent);
+        installation.credentials = run_config.keys().map(Sha256::digest);
+        Some(installation.with_settings(run_config.settings_path(), settings, 0o600))
     }
 }
 
@@ -289,6 +283,14 @@ mod tests {
             rank: 0,
             root: root.to_owned(),
             binaries: planner::host::BINARIES.to_owned(),
+        }
+    }
+
+    impl HostLayout {
+        /// Returns the settings file and the unit.
+        fn files(&self, run_config: &RunConfig) -> Option<[host::File; 2]> {
+            let installation = self.installation(run_config, [0; 32])?;
+            Some([installation.settings?, installation.unit_file])
         }
     }
 

@@ -10,8 +10,9 @@ use planner::health::{About, Finding};
 use planner::host::MachineId;
 use sha256::Sha256;
 
-use super::layout::{HostLayout, KEYS_MODE, PROGRAM, RunConfig};
-use crate::actions::{Marker, Recorded, Running, record_name, stamp, stamp_path};
+use super::layout::{HostLayout, KEYS_MODE, RunConfig};
+use crate::actions::agent_service::Installation;
+use crate::actions::{Marker, Recorded, record_name, stamp_path};
 
 /// Observed state of a host that answered completely.
 #[derive(Clone, Debug)]
@@ -19,16 +20,13 @@ pub struct HostObservation {
     pub(super) facts: Facts,
     /// Marker from the host's record for a resource of this kind and name.
     pub(super) marker: Option<Marker>,
-    /// The desired settings file and unit.
-    pub(super) files: [File; 2],
-    /// Digest of the desired agent binary.
-    agent: [u8; 32],
+    /// The desired service.
+    pub(super) installation: Installation,
     /// Digest of the installed agent binary, if there is one.
-    program: Option<Vec<u8>>,
+    program: Option<[u8; 32]>,
     keys: Keys,
     edited: Vec<String>,
     drill_failure: Option<Failure>,
-    has_unit: bool,
     is_up: bool,
     host_key: Option<String>,
 }
@@ -36,8 +34,6 @@ pub struct HostObservation {
 /// State of the store's credentials file on a host.
 #[derive(Clone, Copy, Debug)]
 struct Keys {
-    /// Digest of the desired file. `None` if the file must not exist.
-    specified: Option<[u8; 32]>,
     /// True if something exists at the file's path.
     exist: bool,
     /// True if the file has the desired content and mode, or is absent as desired.
@@ -57,7 +53,7 @@ impl Keys {
             }
             (None, Some(_)) | (Some(_), None) => false,
         };
-        Self { specified, exist: on_disk.is_some(), are_current }
+        Self { exist: on_disk.is_some(), are_current }
     }
 }
 
@@ -117,41 +113,19 @@ impl HostObservation {
         found
     }
 
-    /// Returns the digest of everything that the service reads at startup, assuming the agent of this provider version.
-    pub(super) fn stamp(&self) -> [u8; 32] {
-        stamp_of(&self.files, Some(&self.agent), self.keys.specified)
-    }
-
     /// Returns true if an agent binary of any version is installed.
     pub(super) fn has_program(&self) -> bool {
         self.program.is_some()
     }
 
     /// Returns true unless the installed agent is from another provider version.
-    pub(super) fn has_agent(&self) -> bool {
+    fn has_agent(&self) -> bool {
         self.facts.agent == Agent::Current
     }
 
     pub(super) fn has_keys(&self) -> bool {
         self.keys.exist
     }
-
-    pub(super) fn has_unit(&self) -> bool {
-        self.has_unit
-    }
-
-    pub(super) fn is_up(&self) -> bool {
-        self.is_up
-    }
-}
-
-fn stamp_of(files: &[File; 2], program: Option<&[u8]>, keys: Option<[u8; 32]>) -> [u8; 32] {
-    let file =
-        |path: &str, content: Vec<u8>| File { path: path.to_owned(), content, ..File::default() };
-    let mut all = files.to_vec();
-    all.push(file(PROGRAM, program.unwrap_or_default().to_vec()));
-    all.extend(keys.map(|it| file("keys", it.to_vec())));
-    stamp(&all)
 }
 
 /// Returns the snapshot directory's disk if it is not mounted, according to the record that the agent wrote when it took a snapshot.
@@ -188,13 +162,9 @@ pub(super) async fn observe(
         call: "inspect the backup".to_owned(),
         reason,
     };
-    let files = layout.files(run_config);
-    let files = files.ok_or_else(|| {
-        incomplete("the backup settings cannot be written as a systemd unit".to_owned())
-    })?;
     let (unit, member) = (run_config.unit(), run_config.member_unit());
-    let mut paths: Vec<_> = files.iter().map(|it| it.path.clone()).collect();
-    paths.extend([layout.program(), stamp_path(&unit), run_config.keys_path()]);
+    let own = [run_config.settings_path(), run_config.unit_path(), run_config.keys_path()];
+    let mut paths = [&own[..], &[layout.program(), stamp_path(&unit)]].concat();
     paths.extend(run_config.drill_schedule.is_some().then(|| run_config.activity_path()));
     let directory = run_config.directory();
     let request = FactsRequest {
@@ -223,16 +193,18 @@ pub(super) async fn observe(
         (false, true) => Some(format!("{} was edited", it.path)),
         (false, false) => Some(format!("{} is missing", it.path)),
     };
-    let edited: Vec<_> = files.iter().filter_map(edited).collect();
-    let program = all.get(&layout.program()).filter(|it| it.kind() == file::Kind::Regular);
-    let program = program.map(|it| it.digest.to_vec());
     let agent = run_config.hosts.agent_digest(&facts.architecture).map_err(incomplete)?;
-    let is_outdated = program.as_ref().is_some_and(|it| it[..] != agent);
+    let installation = layout.installation(run_config, agent).ok_or_else(|| {
+        incomplete("the backup settings cannot be written as a systemd unit".to_owned())
+    })?;
+    let edited: Vec<_> = installation.files().filter_map(edited).collect();
+    let program = all.get(&layout.program()).filter(|it| it.kind() == file::Kind::Regular);
+    let program = program.map(|it| it.digest[..].try_into().unwrap_or_default());
+    let is_outdated = program.is_some_and(|it| it != agent);
     let keys = Keys::of(run_config, all.get(&run_config.keys_path()).copied());
-    let stamp = stamp_of(&files, program.as_deref(), keys.specified);
-    let running = Running::of(&facts, &unit, &stamp);
+    // The planner replaces an outdated agent in a step of its own, so the service is judged by the installed one.
+    let state = installation.clone().with_agent(program.unwrap_or_default()).check(&facts);
     let recorded = Recorded::of(&records, &run_config.own.claim);
-    let own = [&files[0].path, &files[1].path, &run_config.keys_path()].map(Clone::clone);
     let foreign = own.into_iter().find(|it| is_there(it));
     let has_activity =
         all.get(&run_config.activity_path()).is_some_and(|it| it.kind() == file::Kind::Regular);
@@ -244,19 +216,17 @@ pub(super) async fn observe(
             foreign: foreign.filter(|_| recorded == Recorded::Absent),
             is_written: edited.is_empty() && keys.are_current && program.is_some(),
             agent: if is_outdated { Agent::Outdated } else { Agent::Current },
-            runs: running.runs && running.is_current,
+            runs: state.runs && !state.needs_restart,
             has_member: facts.units.iter().any(|it| it.name == member && it.active == "active"),
             missing_disk: missing_disk(&directory, &facts, &records),
         },
         marker: Marker::of(&records, &run_config.own.claim),
-        files,
-        agent,
+        installation,
         program,
         keys,
         edited,
         drill_failure,
-        has_unit: running.has_unit,
-        is_up: running.runs,
+        is_up: state.runs,
         host_key: host.key().map(str::to_owned),
     })
 }

@@ -3,17 +3,14 @@
 use std::collections::BTreeSet;
 
 use formats::backup::{disk_record, leaving};
-use host::messages::service_request::Action;
 use host::{File, HostError, Locked};
 use planner::backup::Step;
 use planner::name::Name;
 
-use super::layout::KEYS_MODE;
+use super::layout::{KEYS_MODE, SETTINGS};
 use super::listing::message;
 use super::{Backups, HostObservation, RunConfig, metrics};
-use crate::actions::{
-    Act, former_key, record_name, remove_own_files, remove_service, run_service, write_record,
-};
+use crate::actions::{former_key, record_name, remove_own_files, remove_service, write_record};
 use crate::engine::most_severe;
 
 impl Backups<'_> {
@@ -59,21 +56,18 @@ impl Backups<'_> {
     async fn write(&mut self, hosts: &[Name]) -> Result<(), HostError> {
         let keys = self.keys(hosts, false);
         let (observations, run_config) = (&self.observations, &self.run_config);
-        let layouts = &self.layouts;
         let written = async |key: String, host: Locked| {
             let Some(observation) = observations.get(&key) else { return Ok(()) };
             // An installed agent of another version may be running. It is replaced when its service restarts.
+            let installation = &observation.installation;
             if !observation.has_program() {
-                host.install_agent(&layouts[&key].program()).await?;
+                host.install_agent(&installation.program).await?;
             }
             let previous = metrics::directory_on_host(&host, run_config).await?;
             metrics::remove_if_moved(&host, run_config, previous.as_deref()).await?;
-            for file in &observation.files {
-                create_parent_directory(&host, &file.path, 0o755).await?;
-                host.put(file.clone()).await?;
-            }
-            write_keys(&host, observation, run_config).await?;
-            host.service(Action::ReadUnits, "").await.map(drop)
+            host.make_directory(SETTINGS, 0o755, ("", ""), true).await?;
+            installation.write(&host).await?;
+            write_keys(&host, observation, run_config).await
         };
         most_severe(self.fleet.some(&keys, written).await).map(drop)
     }
@@ -94,19 +88,10 @@ impl Backups<'_> {
     /// Starts or restarts the service, after replacing an agent from another provider version.
     async fn start(&mut self, hosts: &[Name]) -> Result<(), HostError> {
         let keys = self.keys(hosts, false);
-        let (observations, layouts) = (&self.observations, &self.layouts);
-        let unit = self.run_config.unit();
-        let started = async |key: String, host: Locked| {
-            let Some(observation) = observations.get(&key) else { return Ok(()) };
-            if !observation.has_agent() {
-                host.install_agent(&layouts[&key].program()).await?;
-            }
-            let act = if observation.has_unit() && observation.is_up() {
-                Act::Restart
-            } else {
-                Act::Start
-            };
-            run_service(&host, &unit, act, &observation.stamp()).await
+        let observations = &self.observations;
+        let started = async |key: String, host: Locked| match observations.get(&key) {
+            Some(observation) => observation.installation.start(&host).await,
+            None => Ok(()),
         };
         most_severe(self.fleet.some(&keys, started).await).map(drop)
     }
@@ -209,9 +194,4 @@ async fn remove_snapshots(
         }
     }
     Ok(())
-}
-
-async fn create_parent_directory(host: &Locked, path: &str, mode: u32) -> Result<(), HostError> {
-    let Some((directory, _)) = path.rsplit_once('/') else { return Ok(()) };
-    host.make_directory(directory, mode, ("", ""), true).await.map(drop)
 }

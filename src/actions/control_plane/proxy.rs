@@ -6,20 +6,18 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use formats::etcd_proxy::{STATUS_SOCKET, Settings, Status};
-use formats::service::{Definition, render_inline};
-use host::messages::service_request::Action;
-use host::{File, Host, HostError, Locked};
+use formats::service::AgentService;
+use host::{Host, HostError, Locked};
 use planner::control_plane::{Layout, ProxyState, Route, proxy_service};
 use planner::name::ClusterName;
-use sha256::{Sha256, hex};
+use sha256::hex;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 
 use super::host_facts::HostReply;
-use super::layout::{ETCD_CREDENTIALS, UNITS};
-use super::restart::prepare_start;
+use super::layout::ETCD_CREDENTIALS;
 use super::{ControlPlane, HostLayout};
-use crate::actions::remove_service;
+use crate::actions::agent_service::{self, Installation, unit_path};
 use crate::engine::most_severe;
 use crate::engine::poll;
 
@@ -56,8 +54,7 @@ pub(super) struct Proxy {
 #[derive(Clone, Debug)]
 struct Wanted {
     settings: Settings,
-    /// The settings file and the unit.
-    files: [File; 2],
+    installation: Installation,
 }
 
 /// Returns the unit of a control plane's proxies, such as `kube-etcd-proxy-prod.service`.
@@ -90,7 +87,7 @@ impl HostLayout {
 
     /// Returns the paths of the proxy's settings file and unit.
     pub(super) fn proxy_files(&self) -> [String; 2] {
-        [self.own().proxy_settings(), format!("{UNITS}/{}", self.proxy_unit())]
+        [self.own().proxy_settings(), unit_path(&self.proxy_unit())]
     }
 }
 
@@ -107,8 +104,9 @@ impl HostReply<'_> {
         let may_roll_back = is_installed && self.host_state.previous.is_some();
         let is_needed = is_allowed || is_in_use || is_in_unit || may_roll_back;
         let wanted = is_needed.then(|| self.wanted_proxy()).transpose()?;
-        let is_there = |it: &File| self.digest(&it.path) == Some(&Sha256::digest(&it.content)[..]);
-        let is_written = wanted.as_ref().map_or(!is_installed, |it| it.files.iter().all(is_there));
+        let is_written = wanted
+            .as_ref()
+            .map_or(!is_installed, |it| it.installation.check(self.facts).is_written);
         let state = match (&wanted, status) {
             (None, _) if is_written => ProxyState::Absent,
             (Some(_), Some(_)) if is_written => ProxyState::Current,
@@ -144,28 +142,19 @@ impl HostReply<'_> {
         };
         let text = serde_json::to_string_pretty(&settings).map_err(|it| failed(it.to_string()))?;
         let service = proxy_service(desired, layout.placement, layout.reported());
-        let unit = Definition::new(service).map_err(|it| failed(it.to_string()))?;
-        let file = |path, text: String| File {
-            path,
-            content: text.into(),
-            mode: 0o644,
-            ..File::default()
-        };
-        let [settings_path, unit_path] = layout.proxy_files();
-        let files = [file(settings_path, text + "\n"), file(unit_path, render_inline(&unit))];
-        Ok(Wanted { settings, files })
+        let program = layout.own().proxy_program();
+        let installation = Installation::new(&AgentService::ETCD_PROXY, service, program)
+            .map_err(failed)?
+            .with_settings(layout.own().proxy_settings(), (text + "\n").into(), 0o644);
+        Ok(Wanted { settings, installation })
     }
 }
 
 impl Proxy {
     /// Describes a difference in the proxy's files. The health check reports a proxy that only needs a start.
     pub(super) fn drift(&self, layout: &HostLayout) -> Option<String> {
-        let problem = if self.wanted.is_some() {
-            "is missing or outdated"
-        } else {
-            "is installed but no longer needed"
-        };
-        (!self.is_written).then(|| format!("{} {problem}", layout.proxy_unit()))
+        (!self.is_written)
+            .then(|| agent_service::drift(&layout.proxy_unit(), self.wanted.is_some()))
     }
 }
 
@@ -179,35 +168,11 @@ impl ControlPlane<'_> {
         let done = self.fleet.some(keys, async |key, host| {
             let (layout, proxy) = (&layouts[&key], &observations[&key].proxy);
             let Some(wanted) = &proxy.wanted else { return remove(&host, layout).await };
-            install(&host, layout, wanted, proxy.answers).await?;
+            wanted.installation.install(&host, proxy.answers).await?;
             await_verdict(&host, name, &wanted.settings).await
         });
         most_severe(done.await).map(drop)
     }
-}
-
-async fn install(
-    host: &Locked,
-    layout: &HostLayout,
-    wanted: &Wanted,
-    answers: bool,
-) -> Result<(), HostError> {
-    let ([settings, unit_file], unit) = (wanted.files.clone(), layout.proxy_unit());
-    let program = layout.own().proxy_program();
-    let (agent, units) = tokio::join!(
-        host.install_agent(&program),
-        host.make_directory(UNITS, 0o755, ("", ""), true)
-    );
-    agent.and(units)?;
-    host.put(unit_file).await?;
-    host.service(Action::ReadUnits, "").await?;
-    prepare_start(host, &unit).await?;
-    // The settings come last, so that an interrupted update is repeated.
-    host.put(settings).await?;
-    if !answers {
-        host.service(Action::Restart, &unit).await?;
-    }
-    Ok(())
 }
 
 /// Waits until the proxy has tried the members in its settings, so that the next observation can choose the API server's route.
@@ -224,7 +189,6 @@ async fn await_verdict(
 
 /// Removes the proxy, its settings last.
 async fn remove(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
-    remove_service(host, &layout.proxy_unit()).await?;
-    host.remove(&layout.own().proxy_state(), true).await?;
-    host.remove(&layout.own().proxy_settings(), false).await.map(drop)
+    let (state, settings) = (layout.own().proxy_state(), layout.own().proxy_settings());
+    agent_service::remove(host, &layout.proxy_unit(), Some(&state), &settings).await
 }

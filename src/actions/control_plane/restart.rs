@@ -17,6 +17,7 @@ use super::layout::{HostLayout, Wanted};
 use super::observation::content;
 use super::{ControlPlane, HostObservation};
 use crate::actions::batch::{all_ok, put_all};
+use crate::actions::services::prepare_start;
 use crate::engine::most_severe;
 
 /// Extra seconds for systemd, in addition to the time that a service may take to stop.
@@ -373,13 +374,4 @@ fn batches(wanted: &[(Component, Wanted)]) -> [Vec<File>; 2] {
         }
     }
     batches
-}
-
-/// Enables a unit, and clears its failures if it has any.
-pub(super) async fn prepare_start(host: &Locked, unit: &str) -> Result<(), HostError> {
-    let found = host.service(Action::Enable, unit).await?.unwrap_or_default();
-    if found.active == "failed" || 0 < found.restarts {
-        host.service(Action::ResetFailed, unit).await?;
-    }
-    Ok(())
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use clients::etcd::{AlarmType, CallError};
 use formats::defragmentation::Settings;
+use formats::service::AgentService;
 use futures_util::future::join_all;
 use host::HostError;
 use host::messages::FactsReply;
@@ -11,7 +12,7 @@ use planner::etcd::{ClusterName, MemberId};
 
 use super::members::request_error;
 use super::{EtcdCluster, HostLayout, RunConfig};
-use crate::actions::agent_service::AgentService;
+use crate::actions::agent_service::InlineService;
 use crate::actions::etcd_client::SERVER;
 use crate::actions::ownership::{MAINTENANCE, record_name};
 use crate::engine::most_severe;
@@ -43,7 +44,10 @@ pub(super) fn copies(layout: &HostLayout, facts: &FactsReply) -> Vec<String> {
 
 impl RunConfig {
     /// Returns the service that defragments the member of this host.
-    pub(super) fn defragmentation<'a>(&self, layout: &'a HostLayout) -> AgentService<'a, Settings> {
+    pub(super) fn defragmentation<'a>(
+        &self,
+        layout: &'a HostLayout,
+    ) -> InlineService<'a, Settings> {
         let desired = &self.desired;
         let settings = desired.defragmentation.clone().map(|policy| Settings {
             policy,
@@ -52,13 +56,14 @@ impl RunConfig {
             credentials: [layout.certificate("ca"), layout.certificate(SERVER), layout.key(SERVER)],
             data_dir: layout.data_dir().to_owned(),
         });
-        AgentService {
+        InlineService {
+            kind: &AgentService::DEFRAGMENTATION,
             name: name(&desired.name),
             description: format!("Scheduled defragmentation of etcd-{}", desired.name),
-            program: format!("{}/defragmentation/ha-agent", layout.binaries),
-            subcommand: "defragment",
+            binaries: &layout.binaries,
             root: &layout.root,
             settings,
+            permit: |_, _| {},
         }
     }
 }

@@ -44,6 +44,7 @@ pub(super) fn request(layout: &HostLayout) -> FactsRequest {
     let mut paths = [configs(layout, engine), configs(layout, engine.other())].concat();
     paths.extend(layout.unit_paths());
     paths.extend([files.vrrp(), stamp_path(&layout.keepalived_unit()), program(engine)]);
+    paths.extend(layout.units(engine).iter().skip(1).map(|monitor| stamp_path(monitor)));
     paths.extend([files.probe(), NEEDRESTART.to_owned(), layout.needrestart().path]);
     paths.extend([KEEPALIVED].iter().chain(&MODULES).map(ToString::to_string));
     // A local host has no packages.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use formats::balancer::Peers;
-use formats::service::{self, Definition, Service};
+use formats::service::{self, AgentService, Definition, Service};
 use planner::load_balancer::{
     Desired, Engine, Files, Interface, Network, Placement, Protocol, Proxy, Versions,
     address_change, change_unit, keepalived, peers, proxy, proxy_services, proxy_unit, proxy_units,
@@ -14,6 +14,7 @@ use planner::name::{ClusterName, Name, TextError};
 use host::messages::Address;
 use host::{File, HostName};
 
+use crate::actions::agent_service::Installation;
 use crate::actions::stamp;
 
 /// The directory from which needrestart reads additional settings.
@@ -48,29 +49,36 @@ pub(super) struct Wanted {
     pub(super) config: File,
     /// The configuration file of keepalived.
     pub(super) vrrp: Option<File>,
-    /// The unit files of the engine and of keepalived.
+    /// The unit files of the proxy and of keepalived.
     pub(super) units: Vec<File>,
-    /// The unit file that runs `on_change`.
-    pub(super) hook: Option<File>,
+    /// The monitor. Nginx and keepalived use its copy of the agent too.
+    pub(super) monitor: Installation,
+    /// The service that runs `on_change`.
+    pub(super) hook: Option<Installation>,
     /// The exception for needrestart, if the host has needrestart.
     pub(super) needrestart: Option<File>,
     /// The interface for the virtual IP.
     pub(super) interface: Option<Interface>,
     /// The settings with which the monitor talks to the other nodes. [`share_key`](super::peers::share_key) sets their key.
     pub(super) peers: Option<Peers>,
-    /// The path of the permanently installed agent binary.
-    pub(super) probe: String,
 }
 
 impl Wanted {
+    /// Lists the files that do not belong to a service of the agent.
     pub(super) fn files(&self) -> impl Iterator<Item = &File> {
         let some = self.ca.iter().chain([&self.config]).chain(&self.vrrp);
-        some.chain(&self.units).chain(&self.hook).chain(&self.needrestart)
+        some.chain(&self.units).chain(&self.needrestart)
+    }
+
+    /// Lists the services of the agent.
+    pub(super) fn services(&self) -> impl Iterator<Item = &Installation> {
+        [&self.monitor].into_iter().chain(&self.hook)
     }
 
     /// Returns a digest of keepalived's configuration and the `on_change` unit.
     pub(super) fn stamp(&self) -> [u8; 32] {
-        let files: Vec<_> = self.vrrp.iter().chain(&self.hook).cloned().collect();
+        let hook = self.hook.iter().flat_map(Installation::files);
+        let files: Vec<_> = self.vrrp.iter().chain(hook).cloned().collect();
         stamp(&files)
     }
 }
@@ -197,13 +205,14 @@ impl HostLayout {
         addresses.iter().find(|it| fits(it).is_some())?.interface.parse().ok()
     }
 
-    /// Renders the node's files for the host's addresses and program versions. Omits keepalived if there is no interface for the virtual
-    /// IP. Returns `None` if the spec cannot be written into a unit file.
+    /// Renders the node's files for the host's addresses, program versions and agent. Omits keepalived if there is no interface for the
+    /// virtual IP. Returns `None` if the spec cannot be written into a unit file.
     pub(super) fn wanted(
         &self,
         desired: &Desired,
         addresses: &[Address],
         versions: Versions,
+        agent: [u8; 32],
     ) -> Option<Wanted> {
         let file = |path: String, content: String| File {
             path,
@@ -221,8 +230,9 @@ impl HostLayout {
             Protocol::Https { ca, .. } => Some(file(self.files.ca(ca), ca.pem().to_owned())),
             Protocol::Tcp => None,
         };
-        let services = proxy_services(desired, &self.program_files).into_iter();
-        let mut units = services.map(unit).collect::<Option<Vec<_>>>()?;
+        let install = |kind, service| Installation::new(kind, service, self.files.probe()).ok();
+        let [proxy_service, monitor] = proxy_services(desired, &self.program_files);
+        let mut units = vec![unit(proxy_service)?];
         let (mut moves, mut hook) = (None, None);
         // A host that is leaving gets no keepalived configuration.
         let interface = self.interface(desired, addresses);
@@ -233,7 +243,7 @@ impl HostLayout {
             let own = self.placement.address;
             units.push(unit(keepalived(desired, own, interface, &self.program_files)?)?);
             if let Some(service) = address_change(desired, &self.key, &self.program_files) {
-                hook = Some(unit(service)?);
+                hook = Some(install(&AgentService::ADDRESS_CHANGE, service)?);
             }
         }
         let config = file(self.files.proxy(self.engine), proxy.text.clone());
@@ -248,11 +258,11 @@ impl HostLayout {
             config,
             vrrp,
             units,
+            monitor: install(&AgentService::MONITOR, monitor)?.with_agent(agent),
             hook,
             needrestart: None,
             interface,
             peers,
-            probe: self.files.probe(),
         })
     }
 }

@@ -18,7 +18,9 @@ use super::layout::{HostLayout, NEEDRESTART, Wanted};
 use super::peers;
 use super::proxy_status::answer;
 use super::run_config::RunConfig;
-use crate::actions::{Marker, Recorded, Running as Service, SeenHost, record_name, stamp_path};
+use crate::actions::{
+    Marker, Recorded, Running as Service, SeenHost, agent_service, record_name, stamp_path,
+};
 
 /// The observed state of a node that answered every request.
 #[derive(Clone, Debug)]
@@ -45,6 +47,8 @@ pub struct HostObservation {
     pub(super) peers: Option<Peers>,
     /// True if the monitor is not running.
     is_checker_stopped: bool,
+    /// True if only the monitor needs a restart. A start or a reload of the proxy would include that.
+    pub(super) is_monitor_outdated: bool,
     host_key: Option<String>,
 }
 
@@ -150,7 +154,8 @@ pub(super) async fn observe(
     };
     let (desired, versions) = (&run_config.desired, versions(&facts));
     let here = layout.with_selinux(facts.selinux == "enforcing");
-    let Some(mut wanted) = here.wanted(desired, &facts.addresses, versions) else {
+    let agent = run_config.hosts.agent_digest(&facts.architecture).map_err(incomplete)?;
+    let Some(mut wanted) = here.wanted(desired, &facts.addresses, versions, agent) else {
         let reason = "the settings cannot be written into a systemd unit file";
         return Err(incomplete(reason.to_owned()));
     };
@@ -184,6 +189,9 @@ pub(super) async fn observe(
         }
         running.matches_spec &= !is_checker_stopped;
     }
+    let is_monitor_outdated = wanted.monitor.check(&facts).needs_restart
+        && matches!(&proxy, Process::Running(running) if running.matches_spec);
+    let edited = edited(&wanted, &host_facts, is_monitor_outdated);
     let recorded = Recorded::of(&records, &run_config.own.claim);
     let (predecessor, stamp) =
         (host_facts.predecessor(host).await, stamp_path(&layout.keepalived_unit()));
@@ -210,7 +218,7 @@ pub(super) async fn observe(
             max_open_files: facts.open_files,
             has_network: desired.virtual_ip.is_none()
                 || wanted.vrrp.is_some() && has(layout.placement.address),
-            on_disk: on_disk(&wanted, &host_facts.files),
+            on_disk: on_disk(&wanted, &host_facts, &edited),
             good: file_state(&good, &host_facts.files),
             proxy,
             predecessor,
@@ -220,9 +228,10 @@ pub(super) async fn observe(
         },
         holds,
         marker: Marker::of(&records, &run_config.own.claim),
-        edited: edited(&wanted, &host_facts.files),
+        edited,
         peers,
         is_checker_stopped,
+        is_monitor_outdated,
         wanted,
         packages: host_facts.packages(desired),
         has_nginx: host_facts.has_nginx(),
@@ -270,25 +279,19 @@ fn file_state(file: &File, all: &BTreeMap<String, &messages::File>) -> FileState
     }
 }
 
-fn on_disk(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> FileState {
-    let mut each = wanted.files().map(|it| file_state(it, all));
-    if each.all(|it| it == FileState::Desired) && !lacks_probe(wanted, all) {
-        return FileState::Desired;
+/// Returns the state of all files together. `edited` has their differences.
+fn on_disk(wanted: &Wanted, host_facts: &HostFacts<'_>, edited: &[String]) -> FileState {
+    match file_state(&wanted.config, &host_facts.files) {
+        FileState::Desired if !edited.is_empty() => FileState::Other,
+        state => state,
     }
-    let is_begun = file_state(&wanted.config, all) != FileState::Nothing;
-    if is_begun { FileState::Other } else { FileState::Nothing }
 }
 
-/// Returns true if the installed agent is missing. Any version is accepted, so only its absence causes a rewrite.
-fn lacks_probe(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> bool {
-    all.get(&wanted.probe).is_none_or(|it| it.kind() == file::Kind::Absent)
-}
-
-/// Describes the files that differ from the desired ones.
-fn edited(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> Vec<String> {
+/// Describes the files and the services of the agent that differ from the desired ones.
+fn edited(wanted: &Wanted, host_facts: &HostFacts<'_>, is_monitor_outdated: bool) -> Vec<String> {
+    let all = &host_facts.files;
     // Earlier provider versions wrote another configuration, and no monitor next to HAProxy.
-    if let [_, monitor, ..] = &wanted.units[..]
-        && file_state(monitor, all) == FileState::Nothing
+    if file_state(&wanted.monitor.unit_file, all) == FileState::Nothing
         && file_state(&wanted.config, all) == FileState::Other
     {
         return vec!["the load balancer has no monitor yet".to_owned()];
@@ -298,8 +301,17 @@ fn edited(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> Vec<Strin
         FileState::Nothing => Some(format!("{} is missing", it.path)),
         FileState::Other => Some(format!("{} was edited", it.path)),
     };
-    let probe = lacks_probe(wanted, all).then(|| format!("{} is missing", wanted.probe));
-    wanted.files().filter_map(sentence).chain(probe).collect()
+    let mut found: Vec<_> = wanted.files().filter_map(sentence).collect();
+    for service in wanted.services() {
+        let is_outdated = is_monitor_outdated && service.unit == wanted.monitor.unit;
+        if is_outdated || !service.check(host_facts.facts).is_written {
+            found.push(agent_service::drift(&service.unit, true));
+        }
+    }
+    if !host_facts.has(&wanted.monitor.program) {
+        found.push(format!("{} is missing", wanted.monitor.program));
+    }
+    found
 }
 
 /// Returns the state of keepalived. It counts as current only if the `on_change` unit is also in its desired state.

@@ -17,7 +17,7 @@ use super::conflicts::{ADDRESS_PROBE_TIME, LISTEN_TIME};
 use super::layout::HostLayout;
 use super::observation::HostObservation;
 use super::peers;
-use super::start::{act, clean_up, enable_and_apply, install, replace, service, stop};
+use super::start::{act, clean_up, install, replace, service, stop};
 use crate::actions::{
     Act, former_key, record_name, remove_own_files, remove_service, run_service, write_record,
 };
@@ -256,7 +256,7 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
         }
     }
     // keepalived 2.2.8 and newer reject a file that names a missing script.
-    host.install_agent(&wanted.probe).await?;
+    host.install_agent(&wanted.monitor.program).await?;
     let is_vrrp_in_use =
         it.observation.facts.keepalived == Keepalived::Running { is_current: true };
     if let Some(config) = wanted.vrrp.as_ref().filter(|_| !is_vrrp_in_use) {
@@ -264,14 +264,12 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
             .await?;
     }
     host.make_directory("/etc/systemd/system", 0o755, ("", ""), true).await?;
-    let mut has_new_unit = false;
     for file in wanted.files() {
-        let is_changed = host.put(file.clone()).await?;
-        has_new_unit |=
-            is_changed && wanted.units.iter().chain(&wanted.hook).any(|it| it.path == file.path);
+        host.put(file.clone()).await?;
     }
-    if has_new_unit {
-        host.service(Action::ReadUnits, "").await?;
+    // This also makes systemd read the other units.
+    for service in wanted.services() {
+        service.write(host).await?;
     }
     if let Some(peers) = &wanted.peers {
         if peers.key.is_empty() {
@@ -281,6 +279,9 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
             ));
         }
         host.put(peers::file(peers, it.layout.files())).await?;
+    }
+    if it.observation.is_monitor_outdated {
+        wanted.monitor.start(host).await?;
     }
     Ok(())
 }
@@ -330,8 +331,8 @@ async fn save_last_good(it: &LockedNode) -> Result<(), HostError> {
 
 async fn run_keepalived(it: &LockedNode, act: Act) -> Result<(), HostError> {
     let (wanted, hook) = (&it.observation.wanted, it.layout.hook_unit());
-    if wanted.hook.is_some() {
-        enable_and_apply(&it.host, &hook, Action::Restart).await?;
+    if let Some(service) = &wanted.hook {
+        service.start(&it.host).await?;
     } else if it.observation.has_hook {
         remove_service(&it.host, &hook).await?;
     }

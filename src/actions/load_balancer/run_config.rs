@@ -1,7 +1,9 @@
 //! The inputs of one run, including those that the planner does not need.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use host::Hosts;
 use planner::load_balancer::Desired;
 
 use crate::actions::OwnedResource;
@@ -17,4 +19,6 @@ pub struct RunConfig {
     pub is_known: bool,
     /// A flag for each node, by key, that is true if the node ran the current spec when it was last observed.
     pub last: BTreeMap<String, bool>,
+    /// The connections to the hosts, which also provide the agent binaries.
+    pub hosts: Arc<Hosts>,
 }

@@ -90,8 +90,11 @@ pub(super) async fn service(
 ) -> Result<(), HostError> {
     let units = it.layout.units(engine);
     // The monitor of Nginx reads the configuration when it starts, and then reloads Nginx.
-    for unit in units.iter().skip(1) {
-        enable_and_apply(&it.host, unit, Action::Restart).await?;
+    if engine == it.layout.engine() {
+        it.observation.wanted.monitor.start(&it.host).await?;
+    } else if let Some(monitor) = units.get(1) {
+        // A rollback returns to the other engine's units as they are.
+        enable_and_apply(&it.host, monitor, Action::Restart).await?;
     }
     match units.first() {
         Some(unit) if engine == Engine::Haproxy || action != Action::Reload => {
@@ -102,11 +105,7 @@ pub(super) async fn service(
 }
 
 /// Enables a unit and applies `action` to it. If the service manager reports that the action failed, this is only logged.
-pub(super) async fn enable_and_apply(
-    host: &Locked,
-    unit: &str,
-    action: Action,
-) -> Result<(), HostError> {
+async fn enable_and_apply(host: &Locked, unit: &str, action: Action) -> Result<(), HostError> {
     host.service(Action::Enable, unit).await?;
     if action != Action::Reload {
         host.service(Action::ResetFailed, unit).await?;

@@ -5,16 +5,15 @@
 use std::time::Duration;
 
 use clients::kubernetes::{Api, Credentials};
-use formats::service::{Definition, render_inline};
+use formats::service::AgentService;
 use host::messages::FactsReply;
-use host::messages::service_request::Action;
-use host::{File, Host, HostError, Locked};
+use host::{Host, HostError, Locked};
 use planner::node_pool::api_proxy::{UNIT, address, program, service, settings};
 use planner::node_pool::{ClusterSettings, Files, HostSettings, paths};
 
 use super::RunConfig;
 use super::observation::{exists, is_written};
-use crate::actions::{Running, remove_service};
+use crate::actions::agent_service::{self, Installation, State};
 use crate::engine::{chain, poll};
 
 const UNIT_PATH: &str = "/etc/systemd/system/kube-api-proxy.service";
@@ -32,17 +31,15 @@ pub(super) struct ApiProxy {
     /// `None` if the node should have no proxy.
     wanted: Option<Wanted>,
     is_installed: bool,
-    /// True if the proxy runs, and its unit is the desired one.
-    runs: bool,
-    has_settings: bool,
 }
 
 #[derive(Clone, Debug)]
 struct Wanted {
     port: u16,
-    program: String,
-    unit: File,
-    settings: File,
+    installation: Installation,
+    state: State,
+    /// True if the unit on the host is the desired one.
+    has_unit: bool,
     /// The cluster's CA bundle.
     ca: String,
 }
@@ -56,23 +53,17 @@ impl ApiProxy {
         cluster: Option<&ClusterSettings>,
         layout: &HostSettings,
     ) -> Result<Self, HostError> {
-        let file = |path: &str, content| File {
-            path: path.to_owned(),
-            content,
-            mode: 0o600,
-            ..File::default()
-        };
         let wanted = config.settings.api_proxy.zip(cluster).map(|(port, cluster)| {
-            let unit = Definition::new(service(layout, port)).map_err(|it| it.to_string())?;
             let settings = settings(cluster, layout, config.session.access.nodes.values().copied());
+            let settings = serde_json::to_vec_pretty(&settings).map_err(|it| it.to_string())?;
+            let kind = &AgentService::API_PROXY;
+            let installation = Installation::new(kind, service(layout, port), program(layout))?
+                .with_settings(paths::API_PROXY.to_owned(), settings, 0o600);
             Ok::<_, String>(Wanted {
                 port,
-                program: program(layout),
-                unit: file(UNIT_PATH, render_inline(&unit).into()),
-                settings: file(
-                    paths::API_PROXY,
-                    serde_json::to_vec_pretty(&settings).map_err(|it| it.to_string())?,
-                ),
+                state: installation.check(reply),
+                has_unit: is_written(reply, &installation.unit_file),
+                installation,
                 ca: cluster.ca.clone(),
             })
         });
@@ -81,13 +72,7 @@ impl ApiProxy {
             call: format!("write {UNIT}"),
             reason,
         })?;
-        Ok(Self {
-            is_installed: exists(reply, UNIT_PATH),
-            runs: Running::of(reply, UNIT, &[0; 32]).runs
-                && wanted.as_ref().is_some_and(|it| is_written(reply, &it.unit)),
-            has_settings: wanted.as_ref().is_some_and(|it| is_written(reply, &it.settings)),
-            wanted,
-        })
+        Ok(Self { wanted, is_installed: exists(reply, UNIT_PATH) })
     }
 
     /// Returns true if the proxy needs a change that must not wait for a restart of the kubelet. A node that awaits a restart keeps the
@@ -96,7 +81,7 @@ impl ApiProxy {
         match (&self.wanted, files) {
             (_, Files::Absent) | (None, Files::Outdated) => false,
             (None, Files::Current) => self.is_installed,
-            (Some(_), Files::Current) => !self.runs || !self.has_settings,
+            (Some(wanted), Files::Current) => !wanted.state.runs || !wanted.state.is_written,
             (Some(_), Files::Outdated) => !self.is_installed,
         }
     }
@@ -106,15 +91,14 @@ impl ApiProxy {
         let Some(wanted) = &self.wanted else {
             return if self.is_installed { remove(host).await } else { Ok(()) };
         };
-        if self.runs && !restarts {
-            return host.put(wanted.settings.clone()).await.map(drop);
+        // A proxy that was started with an edited unit may listen on another port.
+        let works = wanted.state.runs
+            && !restarts
+            && (wanted.has_unit || try_handshake(host, wanted).await.is_ok());
+        wanted.installation.install(host, works).await?;
+        if works {
+            return Ok(());
         }
-        host.install_agent(&wanted.program).await?;
-        host.put(wanted.settings.clone()).await?;
-        host.put(wanted.unit.clone()).await?;
-        host.service(Action::ReadUnits, "").await?;
-        host.service(Action::Enable, UNIT).await?;
-        host.service(Action::Restart, UNIT).await?;
         let Err(error) = try_handshake(host, wanted).await else { return Ok(()) };
         let log = host.logs(UNIT, 3).await?;
         if !self.is_installed {
@@ -145,6 +129,5 @@ async fn try_handshake(host: &Host, wanted: &Wanted) -> Result<(), String> {
 }
 
 pub(super) async fn remove(host: &Locked) -> Result<(), HostError> {
-    remove_service(host, UNIT).await?;
-    host.remove(paths::API_PROXY, false).await.map(drop)
+    agent_service::remove(host, UNIT, None, paths::API_PROXY).await
 }

@@ -257,6 +257,7 @@ async fn updates_agents_host_by_host() {
     let update = |at: &str| {
         [
             format!("{at}: place the agent at /usr/local/lib/ha/backup/ha-agent"),
+            format!("{at}: enable etcd-backup-prod_nightly.service"),
             format!("{at}: restart etcd-backup-prod_nightly.service"),
         ]
     };

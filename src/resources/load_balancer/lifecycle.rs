@@ -172,6 +172,7 @@ impl HostResource for LoadBalancer {
             ),
             is_known: !is_new,
             last: last.collect(),
+            hosts: std::sync::Arc::clone(&client.hosts),
             desired,
         };
         Ok(RunInputs { run_config, layouts, targets, locations, extra: () })

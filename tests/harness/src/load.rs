@@ -11,7 +11,7 @@ use crate::backend::{Caller, Client};
 const WAIT_LIMIT: Duration = Duration::from_secs(5);
 
 /// Number of clients with a persistent connection. One more client opens a new connection for each request.
-const PERSISTENT_CLIENTS: usize = 4;
+pub const PERSISTENT_CLIENTS: usize = 4;
 
 /// Interval between two requests of one client.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -97,6 +97,14 @@ impl Workspace {
         Plan { run, json: shown.json() }
     }
 
+    /// Runs the provider's command `status` for the resources of this workspace.
+    pub fn status(&self) -> Run {
+        let mut command = Command::new(paths::built().join("terraform-provider-ha"));
+        command.arg("status").env("XDG_STATE_HOME", self.path("state-home"));
+        command.envs(self.environment.iter().map(|(name, value)| (name, value)));
+        Run::new("status", &command.output().unwrap())
+    }
+
     /// Reads an object from its file, bypassing the provider.
     pub fn object(&self, name: &str) -> Option<Value> {
         let json = fs::read(self.object_path(name)).ok()?;

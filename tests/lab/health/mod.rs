@@ -106,10 +106,7 @@ fn start_store(lab: &Lab) -> Option<Daemon> {
 
 /// Runs the command `status` for the resources of a workspace.
 pub(crate) fn status(at: &Workspace) -> Run {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_terraform-provider-ha"));
-    command.arg("status").env("XDG_STATE_HOME", at.path("state-home"));
-    command.envs(at.environment.iter().map(|(name, value)| (name, value)));
-    Run::new("status", &command.output().unwrap())
+    at.status()
 }
 
 fn number(host: &str) -> usize {

@@ -1,11 +1,13 @@
 //! The chapters with planned changes.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 
 use harness::binaries::{COMPONENTS, binaries};
 use harness::lab::cluster::VERSION as ETCD;
 use harness::lab::control_plane::VERSION;
+use harness::lab::program::run;
 use harness::relabeled::{LATER_KUBERNETES, relabel_kubernetes};
 
 use super::{Story, readme};
@@ -20,9 +22,10 @@ pub(super) fn takes_over(story: &mut Story) {
     let processes = |story: &Story| {
         let mut all = story.processes(&story.hosts, &SERVICES);
         all.extend(story.processes(&[0, 1], &["haproxy-prod", "keepalived-prod"]));
+        all.extend(story.processes(&story.hosts, &["kube-etcd-proxy-prod"]));
         all
     };
-    let before = processes(story);
+    let (before, connected) = (processes(story), connections(story));
     story.on.use_current();
     fs::remove_file(story.at().path("modules")).unwrap();
     symlink(story.on.sources().join("modules"), story.at().path("modules")).unwrap();
@@ -30,6 +33,7 @@ pub(super) fn takes_over(story: &mut Story) {
     let lap = story.carries_on(|story| drop(story.at().apply()));
     assert_eq!(processes(story), before, "the update of the provider restarted a service");
     assert_eq!(lap.failed, 0, "{lap:?}");
+    assert_eq!(connections(story), connected, "the update of the provider cut a connection");
     story.assert_whole();
 
     let today = readme::configuration(&story.on);
@@ -39,6 +43,17 @@ pub(super) fn takes_over(story: &mut Story) {
         story.assert_whole();
     }
     story.until_status_passes().never_prints("advice");
+}
+
+/// Returns the local addresses of the connections that client-go's clients have to the virtual IP.
+fn connections(story: &Story) -> BTreeSet<String> {
+    let endpoint = format!("{}:6443", story.on.lab().virtual_ip());
+    let all = run("ss", &["-Htnp", "state", "established", "dst", &endpoint]).unwrap();
+    let own = all.lines().filter(|line| line.contains(&format!("pid={},", story.clients.id())));
+    let found: BTreeSet<_> =
+        own.map(|line| line.split_whitespace().nth(2).unwrap().to_owned()).collect();
+    assert!(!found.is_empty(), "{all}");
+    found
 }
 
 /// Goes from three hosts to five.

@@ -3,6 +3,7 @@
 //! A planner fills in a [`Service`]. A [`Definition`] is a validated service, which can always be rendered safely. `parse` reads back
 //! the output of `render` and `render_environment`.
 
+mod agent;
 mod check;
 mod environment;
 mod parse;
@@ -17,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::time::Duration;
 
+pub use self::agent::{AGENT_STATE, AgentService, Update};
 pub use self::check::DefinitionError;
 pub use self::environment::{
     Secrets, environment_path, has_secrets, render_environment, trigger_variable, with_secrets,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use formats::backup::{Manifest, Schedule, Settings, SlotDecision, UnixSeconds, slot_decision};
+use formats::service::AgentService;
 use tokio::time::sleep;
 
 use super::drill;
@@ -14,7 +15,7 @@ use super::snapshot_dir::SnapshotDir;
 use super::store::Brought;
 use super::take::{Outcome, blocking, past, read_cover, take};
 use super::upload::upload;
-use crate::daemon::{self, Patience, log};
+use crate::daemon::{self, log};
 use crate::error::{AgentError, chain};
 use crate::files::path_handle::{HostPath, Root};
 use crate::options::BackupDaemon;
@@ -65,7 +66,7 @@ pub(crate) fn stay(args: &BackupDaemon) -> io::Result<()> {
         printed: String::new(),
     };
     // An interrupted snapshot leaves a temporary file, which the next snapshot removes.
-    daemon::run(Patience::Long, live(backup_loop))
+    daemon::run(&AgentService::BACKUP, live(backup_loop))
 }
 
 async fn live(backup_loop: BackupLoop<'_>) {

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::peers::{self, Clients, Link, State};
 use super::pulse::Pulse;
+use super::rank::Rank;
 use super::service::{Shared, TICK, changed};
 use super::standing::Standing;
 use super::{sockets, tickle};
@@ -61,10 +62,14 @@ struct Failover<'a> {
 
 #[derive(Default)]
 struct Other {
-    /// The clients of the node when it was last known to hold the virtual IP, and that time.
+    /// The clients in the node's last answer, and its time.
     clients: RefCell<Option<(Clients, Instant)>>,
+    /// The clients of the node that this one has woken since it took the virtual IP.
+    woken: RefCell<Clients>,
     /// True if the node has said that it holds the virtual IP, and has not failed to answer since.
     holds: Cell<bool>,
+    /// True if the node held the virtual IP before this one, and has not said since that it has given it up.
+    precedes: Cell<bool>,
 }
 
 /// Follows the settings file, which exists only with a virtual IP. Never returns.
@@ -175,22 +180,29 @@ impl<'a> Failover<'a> {
     }
 
     async fn follow_address(&self) {
-        let mut logged = None;
+        let (mut logged, mut logged_rank) = (None, None);
+        let (mut clients, mut listed) = (Clients::new(), Instant::now());
         loop {
             let holds = self.peers.fronts.first().is_some_and(|it| address_hook::is_here(it.ip()));
             self.held_since.set(holds.then(|| self.held_since.get().unwrap_or_else(Instant::now)));
             self.wake_clients();
-            let clients = holds.then(|| self.clients()).transpose();
-            log_once(
-                &mut logged,
-                clients.as_ref().err().map(|it| format!("cannot list the clients: {it}")),
-            );
+            // A standby has clients too if it has held the address, even if that was too briefly for this loop to see.
+            if holds || PAUSE <= listed.elapsed() {
+                let found = self.clients();
+                let error = found.as_ref().err();
+                log_once(&mut logged, error.map(|it| format!("cannot list the clients: {it}")));
+                clients = found.unwrap_or_default();
+                listed = Instant::now();
+            }
+            let error = self.publish(self.rank(holds, &clients)).err();
+            log_once(&mut logged_rank, error.map(|it| format!("cannot set the priority: {it}")));
             let can_serve = self.is_eligible.get() && self.shared.reaches_backend.get();
             self.own.send_replace(State {
                 holds,
                 can_serve,
+                has_prompt_peer: self.standing.borrow().has_prompt_peer(),
                 passes: self.shared.passes.get(),
-                clients: clients.ok().flatten(),
+                clients: Some(clients.clone()),
             });
             self.decide_on_yielding();
             sleep(TICK).await;
@@ -202,6 +214,20 @@ impl<'a> Failover<'a> {
             Ok((*front, sockets::accepted_at(*front)?.iter().map(|it| it.remote).collect()))
         };
         self.peers.fronts.iter().map(of).collect()
+    }
+
+    fn rank(&self, holds: bool, clients: &Clients) -> Rank {
+        if !holds || clients.values().all(BTreeSet::is_empty) {
+            Rank::Idle
+        } else if self.others.iter().any(|other| other.precedes.get()) {
+            Rank::Successor
+        } else {
+            Rank::Serving
+        }
+    }
+
+    fn publish(&self, rank: Rank) -> io::Result<()> {
+        self.peers.priority.iter().try_for_each(|priority| rank.publish(priority))
     }
 
     fn decide_on_yielding(&self) {
@@ -220,11 +246,21 @@ impl<'a> Failover<'a> {
 
     /// Wakes the clients of each node that has lost the virtual IP to this one.
     fn wake_clients(&self) {
-        let Some(since) = self.held_since.get() else { return };
         for other in &self.others {
+            let Some(since) = self.held_since.get() else {
+                other.woken.take();
+                continue;
+            };
             let taken = other.clients.borrow_mut().take_if(|it| it.1 < since || !other.holds.get());
-            if let Some((mut clients, _)) = taken.filter(|it| it.1.elapsed() < LIST_LIFETIME) {
-                clients.retain(|front, _| self.peers.fronts.contains(front));
+            let Some((mut clients, _)) = taken.filter(|it| it.1.elapsed() < LIST_LIFETIME) else {
+                continue;
+            };
+            let woken = other.woken.replace(clients.clone());
+            clients.retain(|front, all| {
+                all.retain(|client| woken.get(front).is_none_or(|it| !it.contains(client)));
+                self.peers.fronts.contains(front) && !all.is_empty()
+            });
+            if !clients.is_empty() {
                 tokio::spawn(wake(Arc::new(clients)));
             }
         }
@@ -238,14 +274,18 @@ impl<'a> Failover<'a> {
             let Err::<Infallible, io::Error>(error) = async {
                 let mut link = Link::open(&self.peers, at).await?;
                 loop {
+                    let asked = Instant::now();
                     let mut state = link.ask().await?;
                     (heard, logged) = (Instant::now(), None);
                     self.shared.report.borrow_mut().silent_peers.remove(name);
                     other.holds.set(state.holds);
+                    if !state.holds || self.held_since.get().is_none() {
+                        other.precedes.set(state.holds);
+                    }
                     if let Some(clients) = state.clients.take() {
                         other.clients.replace(Some((clients, heard)));
                     }
-                    self.standing.borrow_mut().note_answer(at, &state, heard);
+                    self.standing.borrow_mut().note_answer(at, &state, heard - asked, heard);
                     sleep(TICK).await;
                 }
             }
@@ -262,6 +302,13 @@ impl<'a> Failover<'a> {
             }
             sleep_until(began + PAUSE).await;
         }
+    }
+}
+
+impl Drop for Failover<'_> {
+    fn drop(&mut self) {
+        // keepalived must work alone afterwards. If the file stays, it only decides between two holders.
+        let _ = self.publish(Rank::Idle);
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! `service` is the monitor that runs next to the proxy. It checks the backends, and steers the proxy through `haproxy`, or through `nginx`
 //! and `health`. With a virtual IP it also runs `failover`, which talks to the other nodes through `peers`, yields the address as
-//! `standing` decides, follows keepalived through `pulse`, and wakes clients through `tickle`. `sockets` lists and closes connections.
-//! `nginx_start` gives Nginx a socket for an address that another node may hold.
+//! `standing` decides, follows keepalived through `pulse`, raises its priority through `rank`, and wakes clients through `tickle`.
+//! `sockets` lists and closes connections. `nginx_start` gives Nginx a socket for an address that another node may hold.
 
 mod failover;
 mod haproxy;
@@ -12,6 +12,7 @@ mod nginx;
 mod nginx_start;
 mod peers;
 mod pulse;
+mod rank;
 mod service;
 mod sockets;
 mod standing;

@@ -53,9 +53,12 @@ pub(super) struct State {
     pub(super) holds: bool,
     /// True if its proxy and keepalived run, and a backend answers it.
     pub(super) can_serve: bool,
+    /// True if some other node has answered it promptly for a while. Earlier versions did not send this.
+    #[serde(default)]
+    pub(super) has_prompt_peer: bool,
     /// A number that changes whenever a backend passes a check of the node.
     pub(super) passes: u64,
-    /// The clients, if the node holds the virtual IP. `None` in an answer also if the asking node has this list already.
+    /// The clients that the node has, or has left over. `None` in an answer if the asking node has this list already.
     pub(super) clients: Option<Clients>,
 }
 
@@ -113,7 +116,7 @@ impl Link {
             self.receive::<State>(MAX_ANSWER_BYTES, &nonce).await
         };
         let mut state = timeout(LIMIT, exchange).await.map_err(|_| io::ErrorKind::TimedOut)??;
-        self.known = state.clients.take().or(self.known.take()).filter(|_| state.holds);
+        self.known = state.clients.take().or(self.known.take());
         Ok(State { clients: self.known.clone(), ..state })
     }
 
@@ -197,6 +200,7 @@ mod tests {
             others: [("b".to_owned(), own)].into(),
             fronts: Vec::new(),
             keepalived: String::new(),
+            priority: None,
         }
     }
 
@@ -204,7 +208,7 @@ mod tests {
     async fn answers_only_peers_with_key() {
         let peers = node().await;
         let clients = Clients::from([(peers.own, ["[::1]:1".parse().unwrap()].into())]);
-        let state = State { holds: true, can_serve: true, passes: 7, clients: Some(clients) };
+        let state = State { holds: true, passes: 7, clients: Some(clients), ..State::default() };
         let own = watch::Sender::new(state.clone());
         let questions = Arc::default();
         let asked = async {
@@ -213,8 +217,9 @@ mod tests {
             for _ in 0..=QUESTIONS_PER_CONNECTION {
                 assert_eq!(link.ask().await.unwrap(), state);
             }
-            own.send_replace(State::default());
-            assert_eq!(link.ask().await.unwrap(), State::default());
+            let idle = State { clients: Some(Clients::new()), ..State::default() };
+            own.send_replace(idle.clone());
+            assert_eq!(link.ask().await.unwrap(), idle);
             let other_key = Peers { key: "other".to_owned(), ..peers.clone() };
             let other_address = Peers { own: "127.0.0.2:0".parse().unwrap(), ..peers.clone() };
             for stranger in [other_key, other_address] {

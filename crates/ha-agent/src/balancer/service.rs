@@ -12,12 +12,13 @@ use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use formats::balancer::{Capacity, Checks, Load, REPORT, Report, haproxy_backends};
+use formats::service::AgentService;
 use tokio::time::{Instant, sleep};
 
 use super::haproxy::{self, Findings};
 use super::nginx::Nginx;
 use super::{failover, sockets};
-use crate::daemon::{self, Patience, in_background, log, log_once, read_json, write};
+use crate::daemon::{self, in_background, log, log_once, read_json, write};
 use crate::monitor::{Checker, Event, Monitor};
 use crate::options::Balancer;
 use crate::proxy::Routing;
@@ -59,7 +60,7 @@ pub(crate) fn monitor(args: &Balancer) -> io::Result<()> {
     };
     // HAProxy must work alone afterwards. It does not answer if it is stopped, or if the proxy is Nginx.
     let end = async { drop(haproxy::steer(&args.run, &Findings::default()).await) };
-    daemon::run_with_end(Patience::Short, work, end)
+    daemon::run_with_end(&AgentService::MONITOR, work, end)
 }
 
 /// Reports the number of clients while the proxy is nearly full.

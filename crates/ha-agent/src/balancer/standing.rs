@@ -11,10 +11,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::peers::State;
+use crate::lateness::Lateness;
 use crate::proxy::Routing;
 
-/// The time for which this node yields after it was last found without a backend while another node had one.
-const YIELD_TIME: Duration = Duration::from_secs(2);
+/// The time for which this node yields after another was last found to serve better. It covers the two checks that keepalived
+/// needs, so that a node whose fault comes and goes loses the address too.
+const YIELD_TIME: Duration = Duration::from_secs(3);
 
 /// This node counts as unreachable once a peer has answered it this many times, about two seconds, and no peer has asked it anything.
 const UNASKED: u8 = 10;
@@ -30,6 +32,8 @@ const SAME_CAUSE: Duration = Duration::from_secs(5);
 pub(super) enum Reason {
     /// Another node has a backend, and this one has none.
     LeftBehind,
+    /// All other nodes answer this one late, but answer each other promptly.
+    Lossy,
     /// Another node answers and can serve, but no node gets through to this one. The node that answers is being asked, so it does not
     /// yield for the same reason.
     Unreachable,
@@ -43,8 +47,8 @@ pub(super) struct Standing {
     own: SocketAddr,
     /// The nodes, judged like backends: a node passes a check whenever one of its backends does.
     routing: Routing,
-    /// The last time at which another node has left this one behind.
-    left_behind: Option<Instant>,
+    /// The last evidence that another node serves better.
+    outdone: Option<Evidence>,
     has_backend: bool,
     /// The last time at which this node had a backend.
     had_backend: Option<Instant>,
@@ -53,8 +57,15 @@ pub(super) struct Standing {
     others: BTreeMap<SocketAddr, Other>,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Evidence {
+    reason: Reason,
+    time: Instant,
+}
+
 #[derive(Debug, Default)]
 struct Other {
+    lateness: Lateness,
     answers: bool,
     /// The time of the last answer, if it said that the node can serve.
     could_serve: Option<Instant>,
@@ -71,7 +82,7 @@ impl Standing {
         Self {
             own,
             routing,
-            left_behind: None,
+            outdone: None,
             has_backend: false,
             had_backend: None,
             questions: 0,
@@ -90,8 +101,19 @@ impl Standing {
         }
     }
 
-    /// Records the answer of another node.
-    pub(super) fn note_answer(&mut self, at: SocketAddr, state: &State, now: Instant) {
+    /// Returns true if some other node has answered promptly for a while.
+    pub(super) fn has_prompt_peer(&self) -> bool {
+        self.others.values().any(|other| other.answers && other.lateness.is_prompt())
+    }
+
+    /// Records the answer of another node, and the time that it `took`.
+    pub(super) fn note_answer(
+        &mut self,
+        at: SocketAddr,
+        state: &State,
+        took: Duration,
+        now: Instant,
+    ) {
         let Some(other) = self.others.get_mut(&at) else { return };
         let has_served = other.answers && other.could_serve.is_some();
         if !state.can_serve {
@@ -101,16 +123,19 @@ impl Standing {
         } else if state.passes != other.passes {
             self.routing.pass(at, None, now);
         }
-        *other = Other {
-            answers: true,
-            could_serve: state.can_serve.then_some(now),
-            passes: state.passes,
-            unasked: if state.can_serve { other.unasked.saturating_add(1) } else { 0 },
-        };
+        other.answers = true;
+        other.could_serve = state.can_serve.then_some(now);
+        other.passes = state.passes;
+        other.unasked = if state.can_serve { other.unasked.saturating_add(1) } else { 0 };
+        other.lateness.note(took, now);
+        let are_all_late = self.others.values().all(|other| other.lateness.limps());
+        if are_all_late && state.can_serve && state.has_prompt_peer {
+            self.outdone = Some(Evidence { reason: Reason::Lossy, time: now });
+        }
         if self.has_backend {
             self.routing.pass(self.own, None, now);
         } else if self.routing.to_cut(at).contains(&self.own) {
-            self.left_behind = Some(now);
+            self.outdone = Some(Evidence { reason: Reason::LeftBehind, time: now });
         }
     }
 
@@ -125,12 +150,16 @@ impl Standing {
 
     /// Returns the reason why this node should not hold the virtual IP, if there is one.
     pub(super) fn reason(&self, now: Instant) -> Option<Reason> {
+        let has_substitute = self.others.values().any(|it| it.answers && it.could_serve.is_some());
         if self.others.values().any(|other| UNASKED <= other.unasked) {
             Some(Reason::Unreachable)
+        } else if has_substitute
+            && let Some(evidence) = self.outdone
+            && now - evidence.time < YIELD_TIME
+        {
+            Some(evidence.reason)
         } else if self.has_backend {
             None
-        } else if self.left_behind.is_some_and(|time| now - time < YIELD_TIME) {
-            Some(Reason::LeftBehind)
         } else {
             self.is_cut_off(now).then_some(Reason::CutOff)
         }
@@ -149,6 +178,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::LeftBehind => "another node reaches a backend, and this one does not",
+            Self::Lossy => "the other nodes answer each other promptly, but this one late",
             Self::Unreachable => "this node reaches another node, but none can connect to it",
             Self::CutOff => "this node has lost the other nodes and all backends at once",
         })
@@ -166,7 +196,8 @@ mod tests {
     }
 
     /// Plays phases on the node a, after a healthy one. Each has its seconds, and its events: `a` has a backend, `?` is asked, `b` and
-    /// `c` answer that they can serve, and `B` and `C` that they cannot. Returns the first reason, with its time in the last phase.
+    /// `c` answer that they can serve, and `B` and `C` that they cannot. With `~` the answers are late, and with `+` they say that the
+    /// node has a prompt peer. Returns the first reason, with its time in the last phase.
     fn play(others: &str, phases: &[(u32, &str)]) -> Option<(Reason, Duration)> {
         let mut standing = Standing::new(address('a'), others.chars().map(address));
         let (mut now, mut count) = (Instant::now(), 0);
@@ -181,8 +212,11 @@ mod tests {
                 for other in others.chars() {
                     let can_serve = events.contains(other);
                     if can_serve || events.contains(other.to_ascii_uppercase()) {
-                        let state = State { can_serve, passes: count, ..State::default() };
-                        standing.note_answer(address(other), &state, now);
+                        let has_prompt_peer = events.contains('+');
+                        let state =
+                            State { can_serve, has_prompt_peer, passes: count, ..State::default() };
+                        let took = TICK * u32::from(events.contains('~'));
+                        standing.note_answer(address(other), &state, took, now);
                     } else {
                         standing.note_silence(address(other));
                     }
@@ -202,6 +236,7 @@ mod tests {
             let reason = |events| play(others, &[(9, events)]).unwrap();
             assert_eq!(reason("?bc"), (Reason::LeftBehind, 5 * TICK));
             assert_eq!(reason("abc"), (Reason::Unreachable, 9 * TICK));
+            assert_eq!(reason("a?bc~+"), (Reason::Lossy, 3 * TICK));
             assert_eq!(reason(""), (Reason::CutOff, CUT_OFF));
             assert_eq!(play(others, &[(3, "a"), (9, "")]), Some((Reason::CutOff, CUT_OFF)));
         }
@@ -209,7 +244,9 @@ mod tests {
 
     #[test]
     fn keeps_address_without_better_node() {
-        let situations: [&[(u32, &str)]; 7] = [
+        let situations: [&[(u32, &str)]; 8] = [
+            // All nodes are slow.
+            &[(60, "a?bc~")],
             // The others are dead, or their port is blocked.
             &[(60, "a")],
             &[(60, "a"), (60, "")],
@@ -226,6 +263,27 @@ mod tests {
             assert_eq!(play("b", phases), None, "{phases:?}");
             assert_eq!(play("bc", phases), None, "{phases:?}");
         }
+    }
+
+    #[test]
+    fn yields_after_return_of_backend_only_to_node_that_serves() {
+        let (mut standing, mut now) = (Standing::new(address('a'), [address('b')]), Instant::now());
+        let mut reason = |has_backend, can_serve, passes| {
+            now += TICK;
+            standing.note_own(has_backend, passes, now);
+            standing.note_answer(
+                address('b'),
+                &State { can_serve, passes, ..State::default() },
+                Duration::ZERO,
+                now,
+            );
+            standing.reason(now)
+        };
+        for passes in 0..10 {
+            reason(passes < 2, true, passes);
+        }
+        assert_eq!(reason(true, true, 10), Some(Reason::LeftBehind));
+        assert_eq!(reason(true, false, 11), None);
     }
 
     #[test]

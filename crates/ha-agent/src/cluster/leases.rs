@@ -2,7 +2,6 @@
 //!
 //! A lease is freed once its holder's process has exited, so that a standby need not wait for it to expire. The holder is killed if the
 //! host shuts down, or if the host's API server fails its checks while another one passes them.
-#![expect(clippy::disallowed_methods, reason = "connects to API servers and controllers")]
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +13,6 @@ use clients::kubernetes::{Api, Credentials, controller_address, holder_host};
 use formats::balancer::Checks;
 use formats::renewal::Approver;
 use futures_util::future::select_ok;
-use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::objects::{API_SLICE, Slice};
@@ -22,7 +20,7 @@ use crate::daemon::{log, log_once};
 use crate::error::chain;
 use crate::files::path_handle::Root;
 use crate::monitor::{Checker, Monitor};
-use crate::proxy::Routing;
+use crate::proxy::{Routing, connect};
 use crate::system::process::{self, Stat};
 use crate::system::services;
 
@@ -37,8 +35,6 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 /// The time limit for freeing a lease. After that, it expires as usual.
 const RELEASE_LIMIT: Duration = Duration::from_secs(5);
-
-const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 
 type Failure = Box<dyn Error>;
 
@@ -218,9 +214,7 @@ impl<'a, C: Fn() -> Result<Credentials, Failure>> Leases<'a, C> {
 }
 
 async fn open(at: SocketAddr, credentials: &Credentials) -> Result<Api, Failure> {
-    let stream = timeout(CONNECT_LIMIT, TcpStream::connect(at)).await??;
-    stream.set_nodelay(true)?;
-    Ok(Api::open(stream, at.ip(), credentials).await?)
+    Ok(Api::open(connect(at).await?, at.ip(), credentials).await?)
 }
 
 impl Leader {

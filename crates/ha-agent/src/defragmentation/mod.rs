@@ -11,11 +11,12 @@ use std::time::Duration;
 use clients::etcd::{Api, LeaseId};
 use formats::backup::{Schedule, UnixSeconds, stamp};
 use formats::defragmentation::{Decision, Obstacle, Settings, Skip, WINDOW, decide};
+use formats::service::AgentService;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use self::cluster::{Cluster, failed, observe, status};
-use crate::daemon::{self, Patience, log};
+use crate::daemon::{self, log};
 use crate::error::{AgentError, chain};
 use crate::files::path_handle::Root;
 use crate::server::lock::{Asker, hold_for_service};
@@ -49,7 +50,7 @@ pub(crate) fn run(settings: &Settings, root: Option<&Path>) -> io::Result<()> {
     let root = Root::open(root).map_err(io::Error::other)?;
     let schedule = Schedule::new(&settings.policy.schedule, &settings.policy.time_zone);
     let schedule = schedule.map_err(io::Error::other)?;
-    daemon::run(Patience::Long, Box::pin(follow(&root, settings, &schedule)))
+    daemon::run(&AgentService::DEFRAGMENTATION, Box::pin(follow(&root, settings, &schedule)))
 }
 
 async fn follow(root: &Root, settings: &Settings, schedule: &Schedule) {

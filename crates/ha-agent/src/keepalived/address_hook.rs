@@ -9,10 +9,11 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use formats::service::AgentService;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::daemon::{self, Patience, log};
+use crate::daemon::{self, log};
 use crate::error::{AgentError, chain};
 use crate::facts::network;
 use crate::options::Follow;
@@ -31,7 +32,10 @@ const AGAIN: Duration = Duration::from_mins(1);
 
 /// Runs the service until the process is terminated.
 pub(crate) fn follow(args: &Follow) -> io::Result<()> {
-    daemon::run(Patience::Short, live(args, (OBSERVATION_LIMIT, AGAIN), || is_here(args.address)))
+    daemon::run(
+        &AgentService::ADDRESS_CHANGE,
+        live(args, (OBSERVATION_LIMIT, AGAIN), || is_here(args.address)),
+    )
 }
 
 /// Returns true if an interface of this host has `address`, regardless of `ip_nonlocal_bind`. Returns false if the addresses cannot be

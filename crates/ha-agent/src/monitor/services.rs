@@ -10,13 +10,16 @@
 use std::cell::Cell;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::Path;
 use std::time::Duration;
 
+use formats::service::AgentService;
 use tokio::net::{TcpStream, UdpSocket};
+use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
-use crate::daemon::{log, log_once};
+use crate::daemon::{self, log, log_once};
 
 const PREFIX: &[u8] = b"ha-services-1";
 const LENGTH: usize = PREFIX.len() + 16 + 1;
@@ -36,6 +39,9 @@ const FAILURES: u8 = 20;
 /// A directory that exists only on a node. Any other host would send the probes to its default gateway.
 const PODS: &str = "/var/lib/kubelet/pods";
 
+/// The user and the group `nobody`.
+const NOBODY: u32 = 65_534;
+
 /// Asks the host of the API server at `at`. Returns `None` if it does not answer.
 pub(super) async fn ask(at: SocketAddr) -> Option<bool> {
     let nonce: [u8; 16] = ring::rand::generate(&ring::rand::SystemRandom::new()).ok()?.expose();
@@ -54,26 +60,43 @@ pub(super) async fn ask(at: SocketAddr) -> Option<bool> {
     }
 }
 
-/// Answers the question at the address `server`, from connections to the address `service`. Never returns.
+/// Keeps a process running that answers the question at the address `server`, from connections to the address `service`. Never returns.
+///
+/// Anybody may send packets to that process, so it has no privileges and cannot read a key.
 pub(crate) async fn serve(server: SocketAddr, service: SocketAddr) {
-    let reaches = Cell::new(false);
-    let respond = async {
-        let mut logged = None;
-        loop {
-            // The host may not have its address yet.
-            let error = answer(server, &reaches).await.err();
-            log_once(
-                &mut logged,
-                error.map(|it| format!("cannot answer load balancers on UDP {server}: {it}")),
-            );
-            sleep(PROBE_TIME).await;
-        }
+    let start = async || {
+        // The host may not have its address yet.
+        let socket = std::net::UdpSocket::bind(server)?;
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0("ha-answer").arg("answer").arg(service.to_string());
+        command.uid(NOBODY).gid(NOBODY).stdin(OwnedFd::from(socket));
+        let status = command.status().await?;
+        Err::<(), _>(io::Error::other(format!("the process has ended with {status}")))
     };
-    tokio::join!(respond, probe(service, &reaches));
+    let mut logged = None;
+    loop {
+        let error = start().await.err();
+        let text = error.map(|it| format!("cannot answer load balancers on UDP {server}: {it}"));
+        log_once(&mut logged, text);
+        sleep(PROBE_TIME).await;
+    }
 }
 
-async fn answer(server: SocketAddr, reaches: &Cell<bool>) -> io::Result<()> {
-    let socket = UdpSocket::bind(server).await?;
+/// Runs the process of [`serve`], whose standard input is the socket.
+pub(crate) fn run(service: SocketAddr) -> io::Result<()> {
+    let socket = std::net::UdpSocket::from(io::stdin().as_fd().try_clone_to_owned()?);
+    socket.set_nonblocking(true)?;
+    daemon::run(&AgentService::RENEWAL, async {
+        let reaches = Cell::new(false);
+        let respond = async { answer(&UdpSocket::from_std(socket)?, &reaches).await };
+        tokio::select! {
+            Err(error) = respond => log(&error.to_string()),
+            () = probe(service, &reaches) => {}
+        }
+    })
+}
+
+async fn answer(socket: &UdpSocket, reaches: &Cell<bool>) -> io::Result<()> {
     loop {
         let mut packet = [0; LENGTH];
         let (_, client) = socket.recv_from(&mut packet).await?;
@@ -88,8 +111,10 @@ async fn answer(server: SocketAddr, reaches: &Cell<bool>) -> io::Result<()> {
 async fn probe(service: SocketAddr, reaches: &Cell<bool>) {
     let mut against = 0;
     loop {
-        let is_reached = Path::new(PODS).exists()
-            && matches!(timeout(PROBE_TIME, TcpStream::connect(service)).await, Ok(Ok(_)));
+        // The directory above it may be closed to this process.
+        let is_node = Path::new(PODS).try_exists().unwrap_or(true);
+        let is_reached =
+            is_node && matches!(timeout(PROBE_TIME, TcpStream::connect(service)).await, Ok(Ok(_)));
         against = if is_reached == reaches.get() { 0 } else { against + 1 };
         if against == if is_reached { SUCCESSES } else { FAILURES } {
             reaches.set(is_reached);
@@ -112,6 +137,7 @@ mod tests {
     async fn tells_answer_from_silence() {
         let at = UdpSocket::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
         assert_eq!(ask(at).await, None);
+        let socket = UdpSocket::bind(at).await.unwrap();
         let reaches = Cell::new(false);
         let asked = async {
             let first = ask(at).await;
@@ -120,7 +146,7 @@ mod tests {
         };
         tokio::select! {
             biased;
-            ended = answer(at, &reaches) => panic!("{ended:?}"),
+            ended = answer(&socket, &reaches) => panic!("{ended:?}"),
             answers = asked => assert_eq!(answers, (Some(false), Some(true))),
         }
     }

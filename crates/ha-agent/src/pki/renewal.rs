@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clients::etcd::{Api, CallError};
 use formats::renewal::{Approver, Settings};
+use formats::service::AgentService;
 use futures_util::future::OptionFuture;
 use rustix::fs::Mode;
 use tokio::net::TcpStream;
@@ -18,7 +19,7 @@ use super::leaf::Leaf;
 use crate::backup::snapshot::{credentials, read_pem};
 use crate::cluster::endpoints;
 use crate::cluster::leases::Leases;
-use crate::daemon::{self, Patience, log};
+use crate::daemon::{self, log};
 use crate::error::{AgentError, chain};
 use crate::files::owner::Owner;
 use crate::files::path_handle::{HostPath, Root};
@@ -35,6 +36,13 @@ struct Renewal<'a> {
     settings: &'a Settings,
 }
 
+/// The result of one attempt at all renewals.
+struct Pass {
+    errors: Vec<String>,
+    /// True if a renewal has failed on a read-only file system.
+    is_read_only: bool,
+}
+
 /// Runs the renewal service until the process is terminated.
 pub(crate) fn renew_certificates(settings: &Settings, root: Option<&Path>) -> io::Result<()> {
     let renewal = Renewal { root: Root::open(root).map_err(io::Error::other)?, settings };
@@ -44,9 +52,13 @@ pub(crate) fn renew_certificates(settings: &Settings, root: Option<&Path>) -> io
         let mut logged = Vec::new();
         loop {
             sleep(pause).await;
-            let errors = renewal.pass().await;
-            errors.iter().filter(|it| !logged.contains(*it)).for_each(|it| log(it));
-            logged = errors;
+            let pass = renewal.pass().await;
+            pass.errors.iter().filter(|it| !logged.contains(*it)).for_each(|it| log(it));
+            if pass.is_read_only {
+                // A directory that was recreated is read-only in the service's sandbox, until systemd starts the service again.
+                return;
+            }
+            logged = pass.errors;
         }
     };
     let in_cluster = async {
@@ -60,8 +72,17 @@ pub(crate) fn renew_certificates(settings: &Settings, root: Option<&Path>) -> io
         .map(|it| Leases::new(&renewal.root, it, || approver::credentials(&renewal.root, it)));
     let hand_over = OptionFuture::from(leases.as_ref().map(|it| Box::pin(it.run())));
     let finish = OptionFuture::from(leases.as_ref().map(|it| Box::pin(it.finish())));
-    let work = async { tokio::join!(renew, in_cluster, hand_over).0 };
-    daemon::run_with_end(Patience::Short, work, async { finish.await.unwrap_or_default() })
+    let others = async {
+        tokio::join!(in_cluster, hand_over);
+        std::future::pending::<()>().await;
+    };
+    let work = async {
+        tokio::select! {
+            () = renew => {}
+            () = others => {}
+        }
+    };
+    daemon::run_with_end(&AgentService::RENEWAL, work, async { finish.await.unwrap_or_default() })
 }
 
 /// Does the further work of a control plane node. `prefix` is the root directory of a local host.
@@ -82,17 +103,20 @@ async fn work_in_cluster(root: &Root, prefix: Option<&Path>, settings: &Approver
 }
 
 impl Renewal<'_> {
-    /// Renews all due certificates, answers other hosts' requests, and returns the error messages. One failure does not block the rest.
-    async fn pass(&self) -> Vec<String> {
-        let mut errors = Vec::new();
+    /// Renews all due certificates, and answers other hosts' requests. One failure does not block the rest.
+    async fn pass(&self) -> Pass {
+        let mut pass = Pass { errors: Vec::new(), is_read_only: false };
         for (path, ca) in &self.settings.certificates {
-            let error = self.renew(path, ca).await.err();
-            errors.extend(error.map(|it| format!("cannot renew {path}: {}", chain(&it))));
+            let Err(error) = self.renew(path, ca).await else { continue };
+            pass.errors.push(format!("cannot renew {path}: {}", chain(&error)));
+            if let AgentError::Failed { source, .. } = error {
+                pass.is_read_only |= source.kind() == io::ErrorKind::ReadOnlyFilesystem;
+            }
         }
         if let Some(ca) = &self.settings.signs_with {
-            errors.extend(self.answer_requests(ca).await.err().map(|it| chain(&it)));
+            pass.errors.extend(self.answer_requests(ca).await.err().map(|it| chain(&it)));
         }
-        errors
+        pass
     }
 
     async fn renew(&self, path: &str, ca: &str) -> Result<(), AgentError> {

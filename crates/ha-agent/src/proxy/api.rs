@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use formats::balancer::Checks;
 use formats::node::ApiProxy as Settings;
+use formats::service::AgentService;
 use tokio::net::lookup_host;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::pool::Pool;
 use super::routing::INTERVAL;
-use crate::daemon::{self, Patience, in_background, log, log_once, read_json};
+use crate::daemon::{self, in_background, log, log_once, read_json};
 use crate::monitor::{Checker, Monitor};
 use crate::options::ApiProxy;
 
@@ -35,7 +36,7 @@ pub(crate) fn run_for_api(args: &ApiProxy) -> io::Result<()> {
     let pool = Arc::new(Pool::default());
     pool.state().set(&first.servers);
     let (settings, endpoint) = (watch::Sender::new(first), watch::Sender::new(Vec::new()));
-    daemon::run(Patience::Short, async {
+    daemon::run(&AgentService::API_PROXY, async {
         let others = async {
             tokio::join!(
                 follow_settings(&args.settings, &settings),

@@ -4,6 +4,7 @@
     reason = "checks members by the clock, with files of the API server"
 )]
 
+use std::convert::Infallible;
 use std::error::Error;
 use std::fs;
 use std::net::SocketAddr;
@@ -18,6 +19,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::etcd::Proxy;
+use super::leadership::Answer;
 use super::pool::connect;
 use super::routing::INTERVAL;
 use crate::daemon::log;
@@ -41,7 +43,10 @@ pub(super) async fn follow(proxy: Arc<Proxy>, at: SocketAddr) {
         let opened = open(&proxy, at).await.map_err(|it| chain(&*it));
         proxy.note_handshake(at, opened.as_ref().map(drop).map_err(Clone::clone));
         let (checked, pause) = match opened {
-            Ok(api) => (check_repeatedly(&proxy, at, &api, &mut logged).await, INTERVAL),
+            Ok(api) => tokio::select! {
+                checked = check_repeatedly(&proxy, at, &api, &mut logged) => (checked, INTERVAL),
+                never = follow_leader(&proxy, at, &api) => match never {},
+            },
             Err(error) => (Err(error), RECONNECT_PAUSE),
         };
         let Err(error) = checked else { continue };
@@ -62,7 +67,10 @@ async fn check_repeatedly(
     logged: &mut Option<String>,
 ) -> Result<(), String> {
     for count in 0..CHECKS_PER_CONNECTION {
-        let term = api.read_with_quorum().await.map_err(|it| chain(&it))?;
+        let began = Instant::now();
+        let read = api.read_with_quorum().await;
+        proxy.leadership().note_read(began.elapsed(), Instant::now());
+        let term = read.map_err(|it| chain(&it))?;
         proxy.pool.state().routing.pass(at, term, Instant::now());
         if logged.take().is_some() {
             log(&format!("{at} passes its check again"));
@@ -75,6 +83,29 @@ async fn check_repeatedly(
         sleep(INTERVAL).await;
     }
     Ok(())
+}
+
+/// While the cluster is slow, measures how soon the member answers by itself. Makes it hand over the leadership if it alone is late.
+async fn follow_leader(proxy: &Proxy, at: SocketAddr, api: &Api) -> Infallible {
+    loop {
+        sleep(INTERVAL).await;
+        let began = Instant::now();
+        if !proxy.leadership().needs_answer(at, began) {
+            continue;
+        }
+        // The checks report a member that does not answer.
+        let Ok(status) = api.status().await else { continue };
+        let id = status.header.unwrap_or_default().member_id;
+        let answer = Answer { id, leader: status.leader, took: began.elapsed() };
+        let order = proxy.members().in_use(false);
+        let Some(successor) = proxy.leadership().note(at, answer, &order, Instant::now()) else {
+            continue;
+        };
+        log(&format!("moving etcd's leadership from {at} to {successor:x}: it alone answers late"));
+        if let Err(error) = api.move_leader(successor).await {
+            log(&chain(&error));
+        }
+    }
 }
 
 /// Cuts the connections that the passed check of `at` has shown to be useless.

@@ -14,16 +14,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use formats::etcd_proxy::{Member, SERVER_NAME, STATUS_SOCKET, Settings, Status};
+use formats::service::AgentService;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::checks;
+use super::leadership::Leadership;
 use super::members::Members;
 use super::pool::Pool;
 use super::routing::INTERVAL;
-use crate::daemon::{self, Patience, in_background, log, read_json as read, write};
+use crate::daemon::{self, in_background, log, read_json as read, write};
 use crate::options::EtcdProxy;
 
 /// The file in the state directory that holds [`Members`].
@@ -39,6 +41,7 @@ pub(super) struct Proxy {
     agent: String,
     credentials: Mutex<[String; 3]>,
     members: Mutex<Members>,
+    leadership: Mutex<Leadership>,
     /// The members that are being checked.
     checked: Mutex<BTreeMap<SocketAddr, Checked>>,
     has_forwarded: AtomicBool,
@@ -61,11 +64,12 @@ pub(crate) fn run_for_etcd(args: &EtcdProxy) -> io::Result<()> {
         agent: settings.agent,
         credentials: Mutex::new(settings.credentials),
         members: Mutex::new(members),
+        leadership: Mutex::default(),
         checked: Mutex::default(),
         has_forwarded: AtomicBool::new(false),
     });
     let (clients, status) = (listen(SERVER_NAME)?, listen(STATUS_SOCKET)?);
-    daemon::run(Patience::Short, async {
+    daemon::run(&AgentService::ETCD_PROXY, async {
         proxy.use_members(false);
         let forward = async |proxy: Arc<Proxy>, client| proxy.pool.forward(client).await;
         let report = async |proxy: Arc<Proxy>, mut client: UnixStream| {
@@ -89,6 +93,10 @@ pub(crate) fn run_for_etcd(args: &EtcdProxy) -> io::Result<()> {
 impl Proxy {
     pub(super) fn members(&self) -> MutexGuard<'_, Members> {
         lock(&self.members)
+    }
+
+    pub(super) fn leadership(&self) -> MutexGuard<'_, Leadership> {
+        lock(&self.leadership)
     }
 
     pub(super) fn credentials(&self) -> [String; 3] {

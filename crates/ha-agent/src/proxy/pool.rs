@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rustix::net::sockopt::set_socket_linger;
+use rustix::net::sockopt::{self, set_socket_linger};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, copy_buf, split};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -16,6 +16,10 @@ use super::routing::Routing;
 
 /// The time after which a new connection tries the next backend. The kernel repeats a lost SYN once within it.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+
+/// The idle time after which the kernel sends a packet. A stateful firewall that is new, or has lost its state, drops the events of a
+/// watch until then.
+const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// The size of the buffer for each direction of a connection.
 const BUFFER: usize = 32 << 10;
@@ -92,9 +96,12 @@ impl Pool {
     }
 }
 
-pub(super) async fn connect(at: SocketAddr) -> std::io::Result<TcpStream> {
+/// Connects within a time limit, for an exchange of small messages.
+pub(crate) async fn connect(at: SocketAddr) -> std::io::Result<TcpStream> {
     let stream = timeout(CONNECT_LIMIT, TcpStream::connect(at)).await??;
     stream.set_nodelay(true)?;
+    sockopt::set_socket_keepalive(&stream, true)?;
+    sockopt::set_tcp_keepidle(&stream, KEEPALIVE)?;
     Ok(stream)
 }
 

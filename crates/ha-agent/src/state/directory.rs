@@ -8,7 +8,7 @@ use crate::files::owner::Owner;
 use crate::files::path_handle::{HostPath, PathHandle, Root};
 
 /// The state directory, which only its owner can access.
-pub(crate) const DIRECTORY: &str = "/var/lib/ha-agent";
+pub(crate) const DIRECTORY: &str = formats::service::AGENT_STATE;
 
 /// Returns a handle for the file `name` in a subdirectory of the state directory, creating the subdirectory if needed. The caller must
 /// have validated `name`.

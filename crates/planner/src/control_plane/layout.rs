@@ -47,7 +47,11 @@ impl Layout {
 
     /// Returns the path of the copy of the agent that runs the etcd proxy.
     pub fn proxy_program(&self) -> String {
-        format!("{}{}/etcd-proxy/ha-agent", self.root, self.binaries)
+        format!(
+            "{}{}",
+            self.root,
+            formats::service::AgentService::ETCD_PROXY.program(&self.binaries)
+        )
     }
 
     /// Returns the path of the etcd proxy's settings file.

@@ -2,10 +2,9 @@
 
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
 
 use formats::etcd_proxy::SERVER_NAME;
-use formats::service::{Hardening, Service};
+use formats::service::{AgentService, Service};
 
 use super::arguments::{Arguments, Component};
 use super::desired::Desired;
@@ -105,18 +104,14 @@ pub(super) fn endpoint(placement: Placement, at: &Layout) -> String {
 /// Returns the service of the proxy. It runs as the API server's user, who alone may use the socket and read the client key.
 pub fn proxy_service(desired: &Desired, placement: Placement, at: &Layout) -> Service {
     let (name, about) = (at.proxy(), format!("etcd proxy of {}", desired.name));
-    let mut it = Service::new(&name, &about, &at.proxy_program());
-    it.arguments = vec!["etcd-proxy".to_owned(), at.proxy_settings(), at.proxy_state()];
+    let mut it =
+        AgentService::ETCD_PROXY.service(&name, &about, &at.proxy_program(), placement.is_local);
+    it.arguments.extend([at.proxy_settings(), at.proxy_state()]);
     it.working_directory = Some(at.proxy_sockets());
     (it.runtime_directories, it.state_directories) = (vec![name.clone()], vec![name]);
-    it.open_files = Some(65_536);
-    (it.restart_delay, it.stop_timeout) = (Duration::from_millis(200), Duration::from_secs(2));
     if !placement.is_local {
         let user = Component::ApiServer.program().to_owned();
         (it.user, it.group) = (Some(user.clone()), Some(user));
-        it.hardening = Hardening::ALL.iter().copied().collect();
-        it.capabilities = Some(Vec::new());
-        it.is_killed_last = true;
     }
     it
 }

@@ -9,9 +9,6 @@ use crate::log::{Run, decisive_line};
 use crate::name::List;
 use crate::node_pool::sysctl::Overridden;
 
-/// The usage in percent at which etcd's quota or its data disk is reported as nearly full.
-const NEARLY_FULL_PERCENT: u128 = 80;
-
 /// An API server creates the certificate of its loopback client when it starts, and never renews it
 /// (`server/options/serving_with_loopback.go` in `k8s.io/apiserver`).
 const LOOPBACK_DAYS: u64 = 1096;
@@ -335,7 +332,8 @@ impl Fault {
 /// Returns the usage in percent if it has reached the threshold.
 fn nearly_full(used: u64, total: u64) -> Option<u8> {
     let percent = (u128::from(used) * 100).checked_div(total.into())?;
-    (NEARLY_FULL_PERCENT <= percent).then(|| percent.try_into().unwrap_or(u8::MAX))
+    (u128::from(formats::size::NEARLY_FULL_PERCENT) <= percent)
+        .then(|| percent.try_into().unwrap_or(u8::MAX))
 }
 
 impl From<&Problem> for Finding {

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use formats::balancer::{Checks, Page, Peers};
-use formats::service::{Hardening, Service};
+use formats::balancer::{Checks, Page, Peers, Priority};
+use formats::service::{AgentService, Service};
 
 use super::desired::{Desired, Protocol};
 use super::engine::Engine;
 use super::text::Time;
-use super::units::{Files, RESTART_DELAY, proxy_unit};
+use super::units::{Files, proxy_unit};
+use super::vrrp::bonus_file;
 use crate::name::{ClusterName, Name};
 
 /// The TCP port of the monitors is this number plus the router ID, which differs between load balancers that share hosts.
@@ -58,29 +58,17 @@ pub fn peers(desired: &Desired, node: &Name) -> Option<Peers> {
             .map(|it| SocketAddr::new(it.address(), desired.port))
             .collect(),
         keepalived: format!("/run/keepalived-{}/pid", desired.name),
+        priority: Some(Priority { configured: desired.priority(node), file: bonus_file(desired) }),
     })
 }
 
 /// Returns the service of the monitor. It keeps running if the proxy stops, and the proxy keeps running without it.
 pub(super) fn service(desired: &Desired, files: &Files) -> Service {
     let (engine, name) = (desired.engine, files.name());
-    let mut it = Service::new(
-        &monitor_unit(engine, name),
-        &format!("health checks of {name}"),
-        &files.probe(),
-    );
-    it.arguments = ["check-backends", "--config", &files.proxy(engine), "--run", files.run()]
-        .map(str::to_owned)
-        .to_vec();
-    (it.restart_delay, it.stop_timeout) = (RESTART_DELAY, Duration::from_secs(2));
+    let (unit, about) = (monitor_unit(engine, name), format!("health checks of {name}"));
+    let mut it = AgentService::MONITOR.service(&unit, &about, &files.probe(), files.is_local());
+    let arguments = ["--config", &files.proxy(engine), "--run", files.run()];
+    it.arguments.extend(arguments.map(str::to_owned));
     it.after = vec![format!("{}.service", proxy_unit(engine, name))];
-    if !files.is_local() {
-        it.is_killed_last = true;
-        // No `ProtectSystem`: each start of the proxy recreates the directory that the monitor writes to, and the monitor would lose write
-        // access.
-        it.hardening = [Hardening::Privileges, Hardening::Home, Hardening::Memory].into();
-        // Needed to close the proxy's sockets, and to send packets to the clients of a former holder of the virtual IP.
-        it.capabilities = Some(["CAP_NET_ADMIN", "CAP_NET_RAW"].map(str::to_owned).to_vec());
-    }
     files.connecting(it)
 }

@@ -196,14 +196,12 @@ stream {
     fn runs_nginx_and_checks_apart() {
         let units = |spec: Spec| {
             let desired = Desired::new(Spec { engine: Engine::Nginx, ..spec }).unwrap();
-            <[Service; 2]>::try_from(proxy_services(&desired, &files(&desired))).unwrap().map(
-                |service| {
-                    let definition = Definition::new(service).unwrap();
-                    let text = render_released(&definition);
-                    assert_eq!(parse(&definition.name, &text, ""), Ok(definition.clone()));
-                    (definition.name.clone(), text)
-                },
-            )
+            proxy_services(&desired, &files(&desired)).map(|service| {
+                let definition = Definition::new(service).unwrap();
+                let text = render_released(&definition);
+                assert_eq!(parse(&definition.name, &text, ""), Ok(definition.clone()));
+                (definition.name.clone(), text)
+            })
         };
         let [(nginx, text), (checks, checker)] = units(spec());
         assert_eq!((nginx.as_str(), checks.as_str()), ("nginx-api", "backend-checks-api"));
@@ -221,7 +219,9 @@ stream {
         let line = format!(r#"{start} "check-backends" {arguments}"#);
         assert!(checker.lines().any(|it| it == line), "{line} is not in {checker}");
         // Stopping one service must not stop the other, and the runtime directory must stay writable for the checker.
-        assert!(!checker.contains("ProtectSystem") && !checker.contains("RuntimeDirectory"));
+        assert!(
+            checker.contains("ReadWritePaths=\"/run\"\n") && !checker.contains("RuntimeDirectory")
+        );
         let [(_, text), _] = units(local());
         assert!(text.contains(r#"ExecStart="/tmp/r/usr/local/lib/ha/probe/ha-agent" "nginx""#));
     }

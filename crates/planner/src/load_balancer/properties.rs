@@ -283,7 +283,7 @@ proptest! {
             let Some(text) = vrrp(&desired, key, &interface, versions, &files(&desired)) else { continue };
             let specified = desired.virtual_ip.as_ref().unwrap();
             let all = blocks(&text);
-            prop_assert_eq!(all.len(), 6);
+            prop_assert_eq!(all.len(), 8);
             let name = format!("vrrp_instance {}", desired.name);
             let own = &all[&name];
             let one = |key: &str| value(own, key)[0];

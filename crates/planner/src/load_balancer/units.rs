@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use formats::balancer::{ADMIN_SOCKET, ALIVE_SOCKET, PEERS, REPORT};
-use formats::service::{Hardening, Service, Signal, Start};
+use formats::service::{AgentService, Hardening, Service, Signal, Start};
 
 use super::desired::Desired;
 use super::engine::Engine;
@@ -139,7 +139,7 @@ impl Files {
 
     /// Returns the path of the permanently installed agent binary, which services run.
     pub fn probe(&self) -> String {
-        format!("{}{}/probe/ha-agent", self.root, self.binaries)
+        format!("{}{}", self.root, AgentService::MONITOR.program(&self.binaries))
     }
 
     /// Returns the proxy's runtime directory. Both engines use the same one, so that keepalived's liveness check stays valid when the
@@ -197,12 +197,12 @@ pub fn proxy_units(engine: Engine, name: &ClusterName) -> [String; 2] {
 }
 
 /// Returns the service definitions of the desired engine, in the order of [`proxy_units`].
-pub fn proxy_services(desired: &Desired, files: &Files) -> Vec<Service> {
+pub fn proxy_services(desired: &Desired, files: &Files) -> [Service; 2] {
     let proxy = match desired.engine {
         Engine::Haproxy => haproxy(desired, files),
         Engine::Nginx => nginx::service(desired, files),
     };
-    vec![proxy, monitor::service(desired, files)]
+    [proxy, monitor::service(desired, files)]
 }
 
 /// Returns the HAProxy service. Its master process replaces the workers, and each new worker inherits the listening sockets.
@@ -303,10 +303,10 @@ pub fn address_change(desired: &Desired, key: &Name, files: &Files) -> Option<Se
     let (at, name) = (virtual_ip.address.address(), change_unit(&files.name));
     let command = virtual_ip.on_change.as_ref()?.on(at, key);
     let about = format!("on_change of {}", files.name);
-    let mut it = Service::new(&name, &about, &files.probe());
-    it.arguments =
-        ["follow-address".to_owned(), at.to_string()].into_iter().chain(command).collect();
-    it.stop_timeout = KEEPALIVED_STOP_TIMEOUT;
+    let mut it =
+        AgentService::ADDRESS_CHANGE.service(&name, &about, &files.probe(), files.is_local);
+    it.arguments.push(at.to_string());
+    it.arguments.extend(command);
     it.after = vec!["network-online.target".to_owned()];
     it.wants.clone_from(&it.after);
     Some(files.connecting(it))
@@ -400,7 +400,7 @@ mod tests {
         let (own, interface) = ([10, 0, 0, 11].into(), "eth0".parse().unwrap());
         for is_enforcing in [false, true] {
             let files = files(&desired).with_selinux(is_enforcing);
-            let proxy = text(proxy_services(&desired, &files).remove(0));
+            let proxy = text(proxy_services(&desired, &files)[0].clone());
             assert_eq!(proxy.contains("NoNewPrivileges"), !is_enforcing, "{proxy}");
             let found = text(keepalived(&desired, own, &interface, &files).unwrap());
             let env = if is_enforcing { "\"/usr/bin/env\" " } else { "" };
@@ -415,7 +415,7 @@ mod tests {
             nginx.virtual_ip.as_mut().unwrap().on_change =
                 Command::new(&["/bin/x".to_owned()]).ok();
             let desired = Desired::new(nginx).unwrap();
-            let mut services = proxy_services(&desired, &files);
+            let mut services = proxy_services(&desired, &files).to_vec();
             services.extend(address_change(&desired, &"lb1".parse().unwrap(), &files));
             assert_eq!(services.len(), 3);
             for found in services.into_iter().map(text) {

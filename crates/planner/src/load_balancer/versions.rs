@@ -32,6 +32,8 @@ mod since {
     pub(super) const CHECK_SEND: Version = Version(2, 2, 0);
     /// `proxy_socket_keepalive`.
     pub(super) const SOCKET_KEEPALIVE: Version = Version(1, 15, 6);
+    /// `track_file` in place of `vrrp_track_file`.
+    pub(super) const TRACK_FILE: Version = Version(2, 1, 0);
     /// `unicast_fault_no_peer`.
     pub(super) const FAULT_NO_PEER: Version = Version(2, 2, 5);
 }
@@ -60,6 +62,12 @@ impl Versions {
     /// Returns true if keepalived supports `unicast_fault_no_peer`, or its version is unknown. Older versions log an unknown keyword.
     pub(super) fn supports_fault_no_peer(self) -> bool {
         self.keepalived.is_none_or(|it| since::FAULT_NO_PEER <= it)
+    }
+
+    /// Returns the keyword with which keepalived declares a tracked file.
+    pub(super) fn file_tracker(self) -> &'static str {
+        let is_old = self.keepalived.is_some_and(|it| it < since::TRACK_FILE);
+        if is_old { "vrrp_track_file" } else { "track_file" }
     }
 
     /// Returns the installed and the minimum version if the proxy is too old for this spec.

@@ -12,6 +12,12 @@ use crate::name::Name;
 /// The directive that stops a node without peers from advertising to the whole network.
 const FAULT: &str = "    unicast_fault_no_peer\n";
 
+/// Returns the file whose number keepalived adds to its priority. It is not in keepalived's runtime directory, because the check of a
+/// configuration needs the file's directory before the first start.
+pub(super) fn bonus_file(desired: &Desired) -> String {
+    format!("/run/keepalived-{}.bonus", desired.name)
+}
+
 /// Renders a node's keepalived configuration, or returns `None` if the spec has no virtual IP. `interface` is the interface on which the
 /// node holds the virtual IP.
 ///
@@ -19,7 +25,9 @@ const FAULT: &str = "    unicast_fault_no_peer\n";
 /// never learn that there was a second holder. Without the announcements, clients would keep using the other node until their neighbour
 /// caches expire, for up to a minute.
 ///
-/// The holder is never preempted, so a returning node causes no failover. A node whose proxy is down cannot hold the address.
+/// The holder is never preempted, so a returning node causes no failover. A node whose proxy is down cannot hold the address. When two
+/// holders meet, the one with the clients wins, because its monitor has raised its priority. The other advertises once more, so that
+/// the winner is the last to announce the address.
 ///
 /// A virtual IPv6 address is marked deprecated from the start, which needs keepalived 2.0.20 or newer. Otherwise the host would use it
 /// as a source address, and etcd rejects peers that connect from an address that is not in their certificate.
@@ -52,6 +60,10 @@ vrrp_script alive {{
     rise 2
 }}
 
+{tracker} clients {{
+    file {bonus}
+}}
+
 vrrp_instance {name} {{
     state BACKUP
     nopreempt
@@ -60,11 +72,14 @@ vrrp_instance {name} {{
     priority {priority}
     advert_int {advertisement}
     garp_master_refresh 5
+    higher_prio_send_advert
     unicast_src_ip {own}
 {fault}    unicast_peer {{
 ",
         probe = files.probe(),
         socket = files.alive(),
+        tracker = versions.file_tracker(),
+        bonus = bonus_file(desired),
         priority = desired.priority(key),
         own = placement.address,
         fault = if versions.supports_fault_no_peer() { FAULT } else { "" },
@@ -82,6 +97,9 @@ vrrp_instance {name} {{
         "    }}
     track_script {{
         alive
+    }}
+    track_file {{
+        clients weight 1
     }}
     virtual_ipaddress {{
 {}    }}
@@ -143,6 +161,10 @@ vrrp_script alive {
     rise 2
 }
 
+track_file clients {
+    file /run/keepalived-api.bonus
+}
+
 vrrp_instance api {
     state BACKUP
     nopreempt
@@ -151,6 +173,7 @@ vrrp_instance api {
     priority 199
     advert_int 0.30
     garp_master_refresh 5
+    higher_prio_send_advert
     unicast_src_ip 10.0.0.12
     unicast_fault_no_peer
     unicast_peer {
@@ -158,6 +181,9 @@ vrrp_instance api {
     }
     track_script {
         alive
+    }
+    track_file {
+        clients weight 1
     }
     virtual_ipaddress {
         10.0.0.100/24 dev eth0

@@ -281,7 +281,7 @@ impl Topology<'_> {
         CONTROLLERS.map(|lease| until_within(LIMIT, "a leader", || self.leader(lease)))
     }
 
-    fn leader(&self, lease: &str) -> Option<usize> {
+    pub(super) fn leader(&self, lease: &str) -> Option<usize> {
         let holder =
             self.kubectl(&["get", "lease", lease, "-o=jsonpath={.spec.holderIdentity}"]).ok()?;
         holder.strip_prefix('h')?.split('_').next()?.parse().ok()
@@ -298,7 +298,16 @@ impl Topology<'_> {
         }
     }
 
-    fn make_leader(&self, host: usize) {
+    /// Returns the host of etcd's leader.
+    pub(super) fn etcd_leader(&self) -> usize {
+        until_within(LIMIT, "etcd has a leader", || {
+            let all: Value = self.etcdctl(&["endpoint", "status", "-w=json"]).ok()?.parse().ok()?;
+            let leads = |it: &Value| it["Status"]["leader"] == it["Status"]["header"]["member_id"];
+            Some(self.members[all.as_array()?.iter().position(leads)?])
+        })
+    }
+
+    pub(super) fn make_leader(&self, host: usize) {
         let all: Value = self.etcdctl(&["endpoint", "status", "-w=json"]).unwrap().parse().unwrap();
         let status = &all[self.members.iter().position(|it| *it == host).unwrap()]["Status"];
         if status["leader"] != status["header"]["member_id"] {
@@ -332,7 +341,7 @@ impl Topology<'_> {
         run(program.to_str().unwrap(), &[&common, arguments].concat())
     }
 
-    fn etcdctl(&self, arguments: &[&str]) -> Result<String, String> {
+    pub(super) fn etcdctl(&self, arguments: &[&str]) -> Result<String, String> {
         let keys = self.lab.hosts[self.members[0]].root().join(self.member_keys);
         let files = [("cacert", "ca.crt"), ("cert", "server.crt"), ("key", "server.key")];
         let files = files.map(|(flag, file)| format!("--{flag}={}", keys.join(file).display()));

@@ -115,6 +115,16 @@ fn is_stopped(pid: Pid) -> Option<bool> {
     (!rest.starts_with(['Z', 'X'])).then(|| rest.starts_with('T'))
 }
 
+/// Limits the memory of the cgroup to this number of bytes, or lifts the limit.
+pub fn limit_memory(name: &str, bytes: Option<u64>) {
+    let (file, none) = if unified() {
+        (format!("{ROOT}/{name}/memory.max"), "max")
+    } else {
+        (format!("{ROOT}/memory/{name}/memory.limit_in_bytes"), "-1")
+    };
+    fs::write(file, bytes.map_or(none.to_owned(), |it| it.to_string())).unwrap();
+}
+
 /// Removes the cgroup and its descendants, which must have no processes.
 pub fn remove(name: &str) -> Result<(), String> {
     for directory in directories(name) {

@@ -84,7 +84,17 @@ impl Clients {
 
     /// Begins a new lap, and returns the previous one once its writes have ended.
     pub fn lap(&mut self) -> Lap {
+        self.split_lap();
+        self.finish_lap()
+    }
+
+    /// Ends the lap without waiting for its writes. [`Self::finish_lap`] must follow.
+    pub fn split_lap(&mut self) {
         writeln!(self.process.stdin.as_mut().unwrap()).unwrap();
+    }
+
+    /// Returns the lap that [`Self::split_lap`] has ended.
+    pub fn finish_lap(&mut self) -> Lap {
         serde_json::from_str(&self.line()).unwrap()
     }
 
@@ -92,6 +102,11 @@ impl Clients {
     pub fn await_progress(&mut self) {
         writeln!(self.process.stdin.as_mut().unwrap(), "await").unwrap();
         self.line();
+    }
+
+    /// Returns the ID of the clients' process.
+    pub fn id(&self) -> u32 {
+        self.process.id()
     }
 
     /// Stops the clients, which closes their connections.

@@ -10,6 +10,7 @@ pub mod endpoint;
 pub mod faults;
 pub mod host;
 pub mod kubeadm;
+pub mod matrix;
 pub mod migration;
 pub mod network;
 pub mod nodes;

@@ -1,10 +1,9 @@
 //! The service and the settings of a node's proxy for the API (ADR 0031).
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::time::Duration;
 
 use formats::node::ApiProxy;
-use formats::service::{Hardening, Service};
+use formats::service::{AgentService, Service};
 use sha256::Sha256;
 
 use super::{ClusterSettings, HostSettings, paths};
@@ -19,22 +18,14 @@ pub fn address(port: u16) -> SocketAddr {
 
 /// Returns the path of the proxy's copy of the agent.
 pub fn program(host: &HostSettings) -> String {
-    format!("{}/api-proxy/ha-agent", host.binaries)
+    AgentService::API_PROXY.program(&host.binaries)
 }
 
 /// Returns the service of the proxy.
 pub fn service(host: &HostSettings, port: u16) -> Service {
-    let mut it = Service::new(
-        UNIT.trim_end_matches(".service"),
-        "Proxy for the Kubernetes API",
-        &program(host),
-    );
-    it.arguments = vec!["api-proxy".to_owned(), paths::API_PROXY.to_owned(), port.to_string()];
-    (it.restart_delay, it.stop_timeout) = (Duration::from_millis(200), Duration::from_secs(2));
-    it.open_files = Some(65_536);
-    it.hardening = Hardening::ALL.iter().copied().collect();
-    it.capabilities = Some(Vec::new());
-    it.is_killed_last = true;
+    let (name, about) = (UNIT.trim_end_matches(".service"), "Proxy for the Kubernetes API");
+    let mut it = AgentService::API_PROXY.service(name, about, &program(host), false);
+    it.arguments.extend([paths::API_PROXY.to_owned(), port.to_string()]);
     it
 }
 

@@ -1,0 +1,214 @@
+//! The matrix of faults: every unit, link and host of a stacked cluster fails in turn, and only client-go's [`Clients`] judge the result.
+//!
+//! Two properties are required: the API keeps answering while one host is faulty, and afterwards the cluster is healthy without an
+//! apply. `CELLS` selects the cells whose names contain one of its comma-separated texts.
+
+mod cells;
+mod inject;
+mod roles;
+
+use std::fs;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use self::cells::Unit;
+pub use self::cells::{Cell, Proxy};
+use self::inject::Victim;
+use crate::engine::Engine;
+use crate::lab::availability::Topology;
+use crate::lab::clients::{Clients, Lap, Place};
+use crate::lab::program::within;
+use crate::lab::stacked::Stacked;
+use crate::paths;
+
+const HOSTS: [usize; 3] = [0, 1, 2];
+
+/// The shortest time for which a fault lasts. It lasts longer until every client has made progress in spite of it.
+const FAULT: Duration = Duration::from_secs(8);
+
+/// The pause of a writer or a watch that the provider aims for, in seconds.
+const AIM: f64 = 3.0;
+
+/// The longest pause of a writer or a watch with which the API still counts as answering, in seconds.
+const ANSWER_LIMIT: f64 = 10.0;
+
+/// The limit for any pause on a lossy link, in seconds. TCP doubles its timeout with each loss, so one connection may stall until
+/// client-go's ping ends it. The API then counts as answering while most writes succeed.
+const STALL_LIMIT: f64 = 50.0;
+
+/// The longest pause of a controller, in seconds. Its lease lasts 15 s, and a standby tries for it every 2 to 4.4 s.
+const CONTROLLER_LIMIT: f64 = 25.0;
+
+/// The time in which the cluster must be healthy again.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(90);
+
+/// The observations of one cell.
+#[derive(Clone, Debug)]
+pub struct Outcome {
+    /// The fault and the role.
+    pub cell: Cell,
+    /// The measurements during the fault.
+    during: Lap,
+    /// The measurements from the end of the fault until the cluster is healthy.
+    after: Lap,
+    /// True if the virtual IP has moved after the end of the fault.
+    has_moved_again: bool,
+    /// The output of `status`, if the cluster has not become healthy.
+    illness: Option<String>,
+}
+
+impl Outcome {
+    /// Returns the longest pause of a writer or a watch, in seconds.
+    fn api_pause(&self) -> f64 {
+        api_pause(&self.during).max(api_pause(&self.after))
+    }
+
+    /// Returns the longest pause of a controller, in seconds.
+    fn controller_pause(&self) -> f64 {
+        controller_pause(&self.during).max(controller_pause(&self.after))
+    }
+
+    /// Returns the longest pause of the API and that of a controller in seconds, and the number of failed writes.
+    pub fn figures(&self) -> String {
+        let failed = self.during.failed + self.after.failed;
+        format!("{:.1} / {:.1} / {failed}", self.api_pause(), self.controller_pause())
+    }
+
+    /// Lists the requirements that the cell has missed.
+    pub fn violations(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        let is_lossy = self.cell.is_lossy();
+        let exceeds = |pause: f64, limit: f64| {
+            self.cell.is_observable() && pause >= if is_lossy { STALL_LIMIT } else { limit }
+        };
+        if exceeds(self.api_pause(), ANSWER_LIMIT) {
+            found.push(format!("the API did not answer for {:.1} s", self.api_pause()));
+        }
+        if exceeds(self.controller_pause(), CONTROLLER_LIMIT) {
+            found.push(format!("a controller paused for {:.1} s", self.controller_pause()));
+        }
+        if is_lossy && self.during.writes < 3 * self.during.failed {
+            found.push("more than a third of the writes failed".to_owned());
+        }
+        if 0 < self.during.lost + self.after.lost {
+            found.push("acknowledged writes were lost".to_owned());
+        }
+        if self.cell.ends_quietly() && self.has_moved_again {
+            found.push("the returning host has moved the virtual IP".to_owned());
+        }
+        found.extend(self.illness.iter().map(|it| format!("the cluster stays unhealthy:\n{it}")));
+        found.iter().map(|violation| format!("{}: {violation}", self.cell)).collect()
+    }
+}
+
+fn api_pause(lap: &Lap) -> f64 {
+    lap.pauses.writers.max(lap.pauses.watches)
+}
+
+fn controller_pause(lap: &Lap) -> f64 {
+    lap.pauses.controller_manager.max(lap.pauses.scheduler)
+}
+
+/// Creates a cluster with this proxy, and tries those of its cells that `is_chosen` accepts. Returns `None` if this machine cannot run
+/// a lab.
+pub fn run(proxy: Proxy, is_chosen: impl Fn(&Cell) -> bool) -> Option<Vec<Outcome>> {
+    let on = Stacked::new(Engine::Terraform, HOSTS.len())?;
+    let metrics = if proxy == Proxy::Nginx { "load_balancer_metrics_port = null" } else { "" };
+    let arguments = format!("load_balancer_engine = {:?}\n{metrics}", proxy.engine());
+    let overrides = format!("module \"control_plane\" {{\n{arguments}\n}}\n");
+    fs::write(on.at().path("proxy_override.tf"), overrides).unwrap();
+    on.configure(&HOSTS, &[], "");
+    on.at().apply();
+    assert_covers_units(&on, proxy);
+
+    let filter = std::env::var("CELLS").unwrap_or_default();
+    let is_named = |cell: &Cell| filter.split(',').any(|text| cell.to_string().contains(text));
+    let mut outcomes = Vec::new();
+    for cell in proxy.cells().into_iter().filter(is_chosen).filter(is_named) {
+        let outcome = try_cell(&on, proxy, cell);
+        let is_ill = outcome.illness.is_some();
+        outcomes.push(outcome);
+        if is_ill {
+            // The next cell needs a healthy cluster.
+            on.at().apply();
+        }
+    }
+    on.at().plan_is_empty();
+    Some(outcomes)
+}
+
+/// Asserts that the matrix has every unit of the hosts, so that a new service cannot be forgotten.
+fn assert_covers_units(on: &Stacked, proxy: Proxy) {
+    let listed = on.lab().ssh(0, "cd /etc/systemd/system && ls *-prod.service");
+    let mut found: Vec<_> = listed.lines().map(|it| it.trim_end_matches("-prod.service")).collect();
+    let mut known = Unit::ALL.map(|unit| unit.name(proxy));
+    found.sort_unstable();
+    known.sort_unstable();
+    assert_eq!(found, known);
+}
+
+fn try_cell(on: &Stacked, proxy: Proxy, cell: Cell) -> Outcome {
+    let (topology, began) = (on.topology(&HOSTS, &HOSTS), Instant::now());
+    // The first host has the highest VRRP priority, so its return is the hardest.
+    let host = if cell.ends_quietly() { 0 } else { roles::nearest(&topology, cell.roles()) };
+    let victim = Victim { on: &topology, host, proxy };
+    victim.prepare(cell.fault);
+    roles::arrange(&topology, host, cell.roles());
+    // New clients spread over all API servers. The old ones have left the hosts of earlier faults.
+    let mut clients = Clients::start(&topology.kubeconfig, &Place::Outside);
+    let holder = victim.suffer(cell.fault, || {
+        sleep(FAULT);
+        if cell.is_observable() {
+            clients.await_progress();
+        }
+        clients.split_lap();
+        if cell.ends_quietly() { other_holder(&topology, victim.host) } else { None }
+    });
+    let during = clients.finish_lap();
+    let illness = recover(on, &topology);
+    clients.await_progress();
+    let after = clients.lap();
+    let has_moved_again = holder.is_some_and(|host| host != topology.holder());
+    drop(clients);
+    let outcome = Outcome { cell, during, after, has_moved_again, illness };
+    let figures = outcome.figures();
+    eprintln!("{cell} on h{host}, in {:.0?}: {figures}\n    {outcome:.1?}", began.elapsed());
+    if AIM < outcome.api_pause() || !outcome.violations().is_empty() {
+        save_logs(on, &format!("{} {cell}", proxy.engine()), began);
+    }
+    victim.tidy(cell.fault);
+    outcome
+}
+
+/// Returns the holder of the virtual IP among the hosts that have no fault.
+fn other_holder(on: &Topology<'_>, faulty: usize) -> Option<usize> {
+    let others: Vec<_> = HOSTS.into_iter().filter(|host| *host != faulty).collect();
+    on.lab.holders(&on.lab.virtual_ip(), &others).pop()
+}
+
+/// Waits until `status` finds the cluster healthy. Returns its last output if it does not.
+fn recover(on: &Stacked, topology: &Topology<'_>) -> Option<String> {
+    let mut output = String::new();
+    let is_healthy = within(RECOVERY_LIMIT, || {
+        let status = on.at().status();
+        output = status.text;
+        if status.code != Some(0) {
+            // Each run of `status` takes processor time from the recovery.
+            sleep(Duration::from_secs(1));
+        }
+        status.code == Some(0)
+            && on.lab().holders(&on.lab().virtual_ip(), &topology.servers).len() == 1
+    });
+    (!is_healthy).then_some(output)
+}
+
+/// Writes the journals of all hosts to `target/tmp/matrix`.
+fn save_logs(on: &Stacked, name: &str, since: Instant) {
+    let directory = paths::built().with_file_name("tmp").join("matrix");
+    fs::create_dir_all(&directory).unwrap();
+    let command = format!("journalctl -o short-precise --since=-{}s", since.elapsed().as_secs());
+    let logs = HOSTS.map(|host| on.lab().ssh(host, &command));
+    let mut lines: Vec<_> = logs.iter().flat_map(|log| log.lines()).collect();
+    lines.sort_unstable();
+    fs::write(directory.join(format!("{name}.log")), lines.join("\n")).unwrap();
+}

@@ -1,0 +1,29 @@
+//! The matrix of faults, in parts that each fit into a part of the soak.
+
+use harness::lab::matrix::{Cell, Outcome, Proxy, run};
+
+#[track_caller]
+fn assert_holds(proxy: Proxy, is_chosen: fn(&Cell) -> bool) {
+    let Some(outcomes) = run(proxy, is_chosen) else { return };
+    assert!(!outcomes.is_empty(), "CELLS selects no cell");
+    let violations: Vec<_> = outcomes.iter().flat_map(Outcome::violations).collect();
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+#[ignore = "half an hour: run by `make soak`"]
+fn survives_faults_of_hosts_with_role() {
+    assert_holds(Proxy::Haproxy, |cell| cell.has_role);
+}
+
+#[test]
+#[ignore = "half an hour: run by `make soak`"]
+fn survives_faults_of_hosts_without_role() {
+    assert_holds(Proxy::Haproxy, |cell| !cell.has_role);
+}
+
+#[test]
+#[ignore = "half an hour: run by `make soak`"]
+fn survives_faults_with_nginx() {
+    assert_holds(Proxy::Nginx, |_| true);
+}
