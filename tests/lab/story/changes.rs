@@ -1,6 +1,5 @@
 //! The chapters with planned changes.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 
@@ -17,6 +16,9 @@ use crate::control_plane::assert_hardened;
 pub(super) const SERVICES: [&str; 4] =
     ["etcd-prod", "kube-apiserver-prod", "kube-controller-manager-prod", "kube-scheduler-prod"];
 
+/// The number of informers among the clients.
+const INFORMERS: usize = 6;
+
 /// Applies the unchanged configuration with today's provider and module. Then moves on to today's README.
 pub(super) fn takes_over(story: &mut Story) {
     let processes = |story: &Story| {
@@ -25,7 +27,9 @@ pub(super) fn takes_over(story: &mut Story) {
         all.extend(story.processes(&story.hosts, &["kube-etcd-proxy-prod"]));
         all
     };
-    let (before, connected) = (processes(story), connections(story));
+    let before = processes(story);
+    // An API server ends the connection of every thousandth request, so only those of the informers must last.
+    let watches = connections(story)[..INFORMERS].to_vec();
     story.on.use_current();
     fs::remove_file(story.at().path("modules")).unwrap();
     symlink(story.on.sources().join("modules"), story.at().path("modules")).unwrap();
@@ -33,7 +37,11 @@ pub(super) fn takes_over(story: &mut Story) {
     let lap = story.carries_on(|story| drop(story.at().apply()));
     assert_eq!(processes(story), before, "the update of the provider restarted a service");
     assert_eq!(lap.failed, 0, "{lap:?}");
-    assert_eq!(connections(story), connected, "the update of the provider cut a connection");
+    let remaining = connections(story);
+    assert!(
+        watches.iter().all(|it| remaining.contains(it)),
+        "the update of the provider cut a watch"
+    );
     story.assert_whole();
 
     let today = readme::configuration(&story.on);
@@ -45,15 +53,17 @@ pub(super) fn takes_over(story: &mut Story) {
     story.until_status_passes().never_prints("advice");
 }
 
-/// Returns the local addresses of the connections that client-go's clients have to the virtual IP.
-fn connections(story: &Story) -> BTreeSet<String> {
+/// Returns the local addresses of the clients' connections to the virtual IP, beginning with those that have sent the least.
+fn connections(story: &Story) -> Vec<String> {
     let endpoint = format!("{}:6443", story.on.lab().virtual_ip());
-    let all = run("ss", &["-Htnp", "state", "established", "dst", &endpoint]).unwrap();
-    let own = all.lines().filter(|line| line.contains(&format!("pid={},", story.clients.id())));
-    let found: BTreeSet<_> =
-        own.map(|line| line.split_whitespace().nth(2).unwrap().to_owned()).collect();
-    assert!(!found.is_empty(), "{all}");
-    found
+    let all = run("ss", &["-HtnpiO", "state", "established", "dst", &endpoint]).unwrap();
+    let process = format!("pid={},", story.clients.id());
+    let mut own: Vec<_> = all.lines().filter(|line| line.contains(&process)).collect();
+    own.sort_by_key(|line| {
+        let sent = line.split_whitespace().find_map(|word| word.strip_prefix("bytes_sent:"));
+        sent.unwrap().parse::<u64>().unwrap()
+    });
+    own.iter().map(|line| line.split_whitespace().nth(2).unwrap().to_owned()).collect()
 }
 
 /// Goes from three hosts to five.

@@ -200,7 +200,7 @@ impl<'a> Failover<'a> {
             self.own.send_replace(State {
                 holds,
                 can_serve,
-                has_prompt_peer: self.standing.borrow().has_prompt_peer(),
+                sees_laggard: self.standing.borrow().sees_laggard(),
                 passes: self.shared.passes.get(),
                 clients: Some(clients.clone()),
             });

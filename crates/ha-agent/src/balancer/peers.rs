@@ -53,9 +53,9 @@ pub(super) struct State {
     pub(super) holds: bool,
     /// True if its proxy and keepalived run, and a backend answers it.
     pub(super) can_serve: bool,
-    /// True if some other node has answered it promptly for a while. Earlier versions did not send this.
+    /// True if one other node answers it promptly, and another late. Earlier versions did not send this.
     #[serde(default)]
-    pub(super) has_prompt_peer: bool,
+    pub(super) sees_laggard: bool,
     /// A number that changes whenever a backend passes a check of the node.
     pub(super) passes: u64,
     /// The clients that the node has, or has left over. `None` in an answer if the asking node has this list already.

@@ -101,9 +101,10 @@ impl Standing {
         }
     }
 
-    /// Returns true if some other node has answered promptly for a while.
-    pub(super) fn has_prompt_peer(&self) -> bool {
+    /// Returns true if one other node answers promptly and another late. Load that slows all nodes alike causes no such difference.
+    pub(super) fn sees_laggard(&self) -> bool {
         self.others.values().any(|other| other.answers && other.lateness.is_prompt())
+            && self.others.values().any(|other| other.lateness.limps())
     }
 
     /// Records the answer of another node, and the time that it `took`.
@@ -129,7 +130,7 @@ impl Standing {
         other.unasked = if state.can_serve { other.unasked.saturating_add(1) } else { 0 };
         other.lateness.note(took, now);
         let are_all_late = self.others.values().all(|other| other.lateness.limps());
-        if are_all_late && state.can_serve && state.has_prompt_peer {
+        if are_all_late && state.can_serve && state.sees_laggard {
             self.outdone = Some(Evidence { reason: Reason::Lossy, time: now });
         }
         if self.has_backend {
@@ -197,7 +198,7 @@ mod tests {
 
     /// Plays phases on the node a, after a healthy one. Each has its seconds, and its events: `a` has a backend, `?` is asked, `b` and
     /// `c` answer that they can serve, and `B` and `C` that they cannot. With `~` the answers are late, and with `+` they say that the
-    /// node has a prompt peer. Returns the first reason, with its time in the last phase.
+    /// node sees a laggard. Returns the first reason, with its time in the last phase.
     fn play(others: &str, phases: &[(u32, &str)]) -> Option<(Reason, Duration)> {
         let mut standing = Standing::new(address('a'), others.chars().map(address));
         let (mut now, mut count) = (Instant::now(), 0);
@@ -212,9 +213,9 @@ mod tests {
                 for other in others.chars() {
                     let can_serve = events.contains(other);
                     if can_serve || events.contains(other.to_ascii_uppercase()) {
-                        let has_prompt_peer = events.contains('+');
+                        let sees_laggard = events.contains('+');
                         let state =
-                            State { can_serve, has_prompt_peer, passes: count, ..State::default() };
+                            State { can_serve, sees_laggard, passes: count, ..State::default() };
                         let took = TICK * u32::from(events.contains('~'));
                         standing.note_answer(address(other), &state, took, now);
                     } else {
@@ -236,7 +237,6 @@ mod tests {
             let reason = |events| play(others, &[(9, events)]).unwrap();
             assert_eq!(reason("?bc"), (Reason::LeftBehind, 5 * TICK));
             assert_eq!(reason("abc"), (Reason::Unreachable, 9 * TICK));
-            assert_eq!(reason("a?bc~+"), (Reason::Lossy, 3 * TICK));
             assert_eq!(reason(""), (Reason::CutOff, CUT_OFF));
             assert_eq!(play(others, &[(3, "a"), (9, "")]), Some((Reason::CutOff, CUT_OFF)));
         }
@@ -284,6 +284,21 @@ mod tests {
         }
         assert_eq!(reason(true, true, 10), Some(Reason::LeftBehind));
         assert_eq!(reason(true, false, 11), None);
+    }
+
+    #[test]
+    fn yields_as_only_laggard() {
+        assert_eq!(play("bc", &[(9, "a?bc~+")]), Some((Reason::Lossy, 3 * TICK)));
+        for (others, late, expected) in [("b", "b", false), ("bc", "bc", false), ("bc", "c", true)]
+        {
+            let mut standing = Standing::new(address('a'), others.chars().map(address));
+            for (round, other) in (0..5).flat_map(|round| others.chars().map(move |it| (round, it)))
+            {
+                let took = TICK * u32::from(0 < round && late.contains(other));
+                standing.note_answer(address(other), &State::default(), took, Instant::now());
+            }
+            assert_eq!(standing.sees_laggard(), expected, "{late} of {others}");
+        }
     }
 
     #[test]
