@@ -32,6 +32,8 @@ pub(super) struct Answer {
 pub(super) struct Leadership {
     /// The time of the last read with a quorum that was late.
     slow_read: Option<Instant>,
+    /// The last time at which a follower was found to be late too.
+    slow_follower: Option<Instant>,
     transfer: Option<Instant>,
     members: BTreeMap<SocketAddr, Member>,
 }
@@ -52,8 +54,11 @@ impl Leadership {
     }
 
     /// Returns true if the member should be asked for its status: once to learn its usual time, and then only while reads are slow.
+    /// Nobody is asked after a follower was late, because that would only add to a load that slows all members.
     pub(super) fn needs_answer(&self, at: SocketAddr, now: Instant) -> bool {
-        !self.members.contains_key(&at) || self.slow_read.is_some_and(|time| now - time < MEMORY)
+        let is_recent = |time: Option<Instant>| time.is_some_and(|time| now - time < MEMORY);
+        !self.members.contains_key(&at)
+            || is_recent(self.slow_read) && !is_recent(self.slow_follower)
     }
 
     /// Records an answer. Returns the ID of a successor if the member is the leader, and the only one that is late.
@@ -69,6 +74,9 @@ impl Leadership {
     ) -> Option<u64> {
         let mut lateness = self.members.remove(&at).map(|it| it.lateness).unwrap_or_default();
         lateness.note(answer.took, now);
+        if answer.id != answer.leader && !lateness.is_prompt() {
+            self.slow_follower = Some(now);
+        }
         let limps = answer.id == answer.leader && lateness.limps();
         self.members.insert(at, Member { last: answer, answered: now, lateness });
         self.members.retain(|address, _| order.contains(address));
