@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The delay from which an answer is late. The kernel repeats a lost packet no sooner.
+/// The delay at which an answer counts as late. It is TCP's minimum retransmission timeout.
 pub(crate) const LATE: Duration = Duration::from_millis(200);
 
 /// The time for which a late answer counts.
 pub(crate) const MEMORY: Duration = Duration::from_secs(10);
 
-/// The number of late answers after which a peer limps.
+/// The number of late answers within [`MEMORY`] after which a peer counts as persistently slow.
 const LIMPS: usize = 3;
 
 /// The recent late answers of one peer.
@@ -32,10 +32,12 @@ impl Lateness {
         self.quickest = Some(self.quickest.map_or(took, |quickest| quickest.min(took)));
     }
 
+    /// Returns true if no recent answer was late.
     pub(crate) fn is_prompt(&self) -> bool {
         self.times.is_empty()
     }
 
+    /// Returns true if the peer is persistently slow.
     pub(crate) fn limps(&self) -> bool {
         LIMPS <= self.times.len()
     }

@@ -1,4 +1,4 @@
-//! The decision to take the leadership from an etcd member that limps. Does no I/O.
+//! The decision to take the leadership from an etcd member that answers slowly. Does no I/O.
 //!
 //! A leader that loses packets or lacks processor time may send just enough heartbeats to stay the leader. It then slows the requests of
 //! all members alike, so no other member is a better place for clients. But it is also late with answers that need no quorum, and the
@@ -12,10 +12,10 @@ use tokio::time::Instant;
 
 use crate::lateness::{LATE, Lateness, MEMORY};
 
-/// The age up to which an answer shows that a member is prompt.
+/// The maximum age of a follower's last answer, if that follower is to count as prompt.
 const RECENT: Duration = Duration::from_millis(600);
 
-/// The pause after a transfer. It limits the harm if every leader is slow.
+/// The minimum time between two transfers of the leadership. It limits the harm if every leader is slow.
 const PAUSE: Duration = Duration::from_secs(20);
 
 /// A member's answer to a request for its status.
@@ -54,7 +54,7 @@ impl Leadership {
     }
 
     /// Returns true if the member should be asked for its status: once to learn its usual time, and then only while reads are slow.
-    /// Nobody is asked after a follower was late, because that would only add to a load that slows all members.
+    /// The requests pause after a late answer of a follower: the whole cluster is then slow, and they would add to its load.
     pub(super) fn needs_answer(&self, at: SocketAddr, now: Instant) -> bool {
         let is_recent = |time: Option<Instant>| time.is_some_and(|time| now - time < MEMORY);
         !self.members.contains_key(&at)
