@@ -1,6 +1,5 @@
 //! Tests that overload and failing backends do not make the agent's services add to the trouble.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
@@ -63,21 +62,27 @@ fn admits_new_clients_while_all_backends_are_slow() {
 }
 
 #[test]
-fn reloads_nginx_seldom_for_flapping_backend() {
+fn limits_workers_of_nginx_for_flapping_backend() {
     let Some(on) = Workspace::with_nginx(Engine::Tofu) else { return };
     on.spec(&["lb1"], &["cp1", "cp2"], "engine = \"nginx\"");
     on.apply_until_clean();
     let config = on.root("lb1").join("run/haproxy-api/nginx.conf").display().to_string();
     let master = processes_of(&config)[0].0.as_raw_nonzero();
-    let mut workers = BTreeSet::new();
-    for is_ready in [false, true].repeat(6) {
+    let mut clients = Vec::new();
+    for is_ready in [false, true].repeat(8) {
+        // A client keeps the current worker alive after the next reload.
+        wait_until("a client has reached the stable backend", || {
+            clients.extend(Client::connect(on.front("lb1"), &on.trust));
+            clients.last_mut().and_then(Client::ask).is_some_and(|it| it == "cp2")
+        });
         on.servers["cp1"].set_ready(is_ready);
         sleep(Duration::from_millis(1500));
-        let output = Command::new("pgrep").args(["-P", &master.to_string()]).output().unwrap();
-        workers.extend(String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned));
     }
-    assert!((2..=8).contains(&workers.len()), "{workers:?}");
-    // The backend that is on trial takes over if it is the only one.
+    let output = Command::new("pgrep").args(["-P", &master.to_string()]).output().unwrap();
+    let workers = String::from_utf8(output.stdout).unwrap().lines().count();
+    assert!((2..=13).contains(&workers), "{workers} workers");
+    // The backend in reserve counts as healthy, and takes over if it is the only one.
+    wait_until("the load balancer is healthy", || !on.plan().has("cannot reach"));
     on.servers["cp2"].set_ready(false);
     wait_until("cp1 serves", || ask(on.front("lb1"), &on.trust).is_some_and(|it| it == "cp1"));
 }

@@ -93,6 +93,9 @@ pub struct Report {
     pub asked: BTreeSet<SocketAddr>,
     /// The backends that get no new clients, because their hosts do not reach Services.
     pub withheld: BTreeSet<SocketAddr>,
+    /// The backends that Nginx shows as down although they pass their checks. They get clients as soon as no other backend is left.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub reserve: BTreeSet<SocketAddr>,
     /// True if the node leaves the virtual IP to others, because it has evidence that they serve better.
     pub yields: bool,
     /// The address and the error of each node that has not answered for several seconds, by node name.

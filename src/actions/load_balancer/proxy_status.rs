@@ -11,6 +11,8 @@ use tokio::time::timeout;
 
 use clients::haproxy::{Server, Status, status};
 
+use super::peers;
+
 /// The timeout for reading the status. A hung process accepts the connection but sends nothing.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum size of Nginx's status response, in bytes.
@@ -29,7 +31,15 @@ pub(super) async fn answer(
         }
         Engine::Nginx => {
             let stream = host.forward_socket(&files.alive()).await.ok()?;
-            read(&read_status(stream).await?)
+            let mut status = nginx::Status::parse(&read_status(stream).await?)?;
+            if status.backends.values().any(|(_, is_up)| !is_up) {
+                // Nginx learns of a recovery only by a reload, which the monitor may postpone.
+                let report = peers::report(host, files).await.ok()?.unwrap_or_default();
+                for (endpoint, is_up) in status.backends.values_mut() {
+                    *is_up |= report.reserve.contains(endpoint);
+                }
+            }
+            Some(convert(status))
         }
     }
 }
@@ -41,9 +51,8 @@ async fn read_status(stream: impl AsyncRead + Unpin) -> Option<String> {
     Some(text)
 }
 
-/// Parses Nginx's status into the types used for HAProxy.
-fn read(text: &str) -> Option<(Status, Vec<SocketAddr>)> {
-    let status = nginx::Status::parse(text)?;
+/// Converts Nginx's status into the types used for HAProxy.
+fn convert(status: nginx::Status) -> (Status, Vec<SocketAddr>) {
     let server = |(name, (endpoint, is_up)): (String, (SocketAddr, bool))| {
         let state = if is_up { "UP" } else { "DOWN" }.to_owned();
         let last_check = String::new();
@@ -62,7 +71,7 @@ fn read(text: &str) -> Option<(Status, Vec<SocketAddr>)> {
         )
     };
     let servers = status.backends.into_iter().map(server).collect();
-    Some((Status { description: status.digest, servers }, status.listens))
+    (Status { description: status.digest, servers }, status.listens)
 }
 
 #[cfg(test)]
@@ -73,7 +82,8 @@ mod tests {
     async fn reads_status_of_nginx() {
         let text =
             "HTTP/1.0 200 OK\r\n\r\n0a\n10.0.0.100:6443\na 10.0.0.1:6443 up\nb [::1]:1 down\n";
-        let (status, listens) = read(&read_status(text.as_bytes()).await.unwrap()).unwrap();
+        let text = read_status(text.as_bytes()).await.unwrap();
+        let (status, listens) = convert(nginx::Status::parse(&text).unwrap());
         assert_eq!(
             (status.description.as_str(), listens),
             ("0a", vec!["10.0.0.100:6443".parse().unwrap()])
@@ -81,6 +91,5 @@ mod tests {
         let servers: Vec<_> =
             status.servers.iter().map(|(name, it)| (&**name, &*it.state)).collect();
         assert_eq!(servers, [("a", "UP"), ("b", "DOWN")]);
-        assert_eq!(read("HTTP/1.0 200 OK\r\n\r\n"), None);
     }
 }

@@ -1,7 +1,4 @@
 //! The health of Nginx's backends, derived from consecutive check results by the rules of HAProxy. Does no I/O.
-//!
-//! Each change reloads Nginx, which leaves a worker behind for as long as that has clients. So a backend that keeps failing must pass its
-//! checks for ever longer before it returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -13,14 +10,8 @@ use tokio::time::Instant;
 /// The window within which failures of backends are assumed to share a cause, such as etcd losing its quorum.
 const TOGETHER: Duration = Duration::from_secs(5);
 
-/// The time in service after which a failure of a backend no longer counts as a relapse.
-const STABLE: Duration = Duration::from_mins(10);
-
-/// The number of relapses after which a backend still returns at once. Rolling restarts cause a few.
-const FREE_RELAPSES: u32 = 2;
-
-/// The time for which a backend must pass its checks after one relapse more. It doubles with each further one, up to [`STABLE`].
-const FIRST_TRIAL: Duration = Duration::from_secs(5);
+/// The time for which a backend must pass its checks before it no longer counts as one that may be flapping.
+const STABLE: Duration = Duration::from_mins(5);
 
 /// The health state of all backends.
 #[derive(Debug)]
@@ -35,30 +26,18 @@ struct Backend {
     failing: Option<Instant>,
     /// The number of consecutive check results that contradict the current state.
     against: u8,
-    /// The time of the first of those results.
-    against_since: Option<Instant>,
-    /// The time at which the backend was last put back into service.
-    returned: Option<Instant>,
-    /// The number of times in a row that the backend has failed soon after its return.
-    relapses: u32,
+    /// The time at which the backend was last marked up again.
+    recovered: Option<Instant>,
 }
 
 impl Backend {
     fn set(&mut self, is_up: bool, now: Instant) {
-        (self.against, self.against_since) = (0, None);
-        if is_up && self.failing.take().is_some() {
-            self.returned = Some(now);
-        } else if !is_up && self.failing.is_none() {
-            self.failing = Some(now);
-            let is_relapse = self.returned.is_some_and(|time| now - time < STABLE);
-            self.relapses = if is_relapse { self.relapses.saturating_add(1) } else { 0 };
+        self.against = 0;
+        if !is_up {
+            self.failing.get_or_insert(now);
+        } else if self.failing.take().is_some() {
+            self.recovered = Some(now);
         }
-    }
-
-    /// Returns the time for which the backend must pass its checks before it returns.
-    fn trial(&self) -> Duration {
-        let doublings = self.relapses.checked_sub(FREE_RELAPSES + 1);
-        doublings.map_or(Duration::ZERO, |it| STABLE.min(FIRST_TRIAL * 2_u32.pow(it.min(10))))
     }
 }
 
@@ -84,18 +63,13 @@ impl Health {
             return backend.set(is_up, now);
         }
         backend.against = backend.against.saturating_add(1);
-        let since = *backend.against_since.get_or_insert(now);
-        let is_enough = if is_up {
-            self.checks.fall <= backend.against
-        } else {
-            self.checks.rise <= backend.against && backend.trial() <= now - since
-        };
-        if is_enough {
+        let needed = if is_up { self.checks.fall } else { self.checks.rise };
+        if needed <= backend.against {
             backend.set(succeeds, now);
         }
     }
 
-    /// Marks a backend as down, because `better` has left it behind. If no backend is left, `better` returns without its trial.
+    /// Marks a backend as down, because `better` has left it behind. If no backend is left, `better` is marked up at once.
     pub(super) fn leave_behind(&mut self, at: SocketAddr, better: SocketAddr, now: Instant) {
         self.backends.entry(at).and_modify(|backend| backend.set(false, now));
         if self.failures().count() == self.backends.len() {
@@ -106,6 +80,13 @@ impl Health {
     /// Returns the backends that are down.
     pub(super) fn failing(&self) -> BTreeSet<SocketAddr> {
         self.failures().map(|it| it.0).collect()
+    }
+
+    /// Returns true if a backend is up, but was down within the last minutes.
+    pub(super) fn has_just_recovered(&self, at: SocketAddr, now: Instant) -> bool {
+        self.backends.get(&at).is_some_and(|backend| {
+            backend.failing.is_none() && backend.recovered.is_some_and(|time| now - time < STABLE)
+        })
     }
 
     /// Returns the backends that must receive no connections. If all backends are down, those that failed last keep receiving
@@ -148,31 +129,6 @@ mod tests {
         }
         it.leave_behind(at(2), at(1), now);
         assert_eq!(it.failing(), [at(2)].into());
-    }
-
-    #[test]
-    fn limits_reloads_for_flapping_backend() {
-        for seconds in [2, 6, 20, 60, 200, 700] {
-            let (begin, mut reloads) = (Instant::now(), 0);
-            let mut it = health(&[], begin);
-            for check in 0..2 * 3600 {
-                let before = it.failing();
-                let passes = check / 2 % (seconds + 2) < seconds;
-                it.note(at(1), passes, begin + Duration::from_millis(500 * check));
-                reloads += u32::from(before != it.failing());
-            }
-            assert!((5..20).contains(&reloads), "{reloads} in an hour, if it lasts {seconds} s");
-        }
-    }
-
-    #[test]
-    fn ends_trial_of_last_backend() {
-        let now = Instant::now();
-        let mut it = health(&[], now);
-        "nnyyy".repeat(4).chars().for_each(|result| it.note(at(1), result == 'y', now));
-        assert_eq!(it.out(), [at(1)].into());
-        it.leave_behind(at(2), at(1), now);
-        assert_eq!(it.out(), [at(2)].into());
     }
 
     #[test]

@@ -1,4 +1,7 @@
 //! The monitor's control of Nginx: it marks backends as down in the configuration that Nginx reads, and reloads Nginx.
+//!
+//! Each reload leaves a worker behind for as long as that worker has clients. So while Nginx has many workers, a backend that has just
+//! recovered stays in reserve: it causes no reload until it has proved stable, or until no other backend is left.
 #![expect(clippy::disallowed_methods, reason = "writes the file of Nginx, and reads the clock")]
 
 use std::collections::BTreeSet;
@@ -12,7 +15,11 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 
 use super::health::Health;
+use super::workers;
 use crate::daemon::{log, write};
+
+/// The number of workers from which recovered backends stay in reserve. A rolling restart of five API servers leaves up to eleven.
+const MANY_WORKERS: usize = 12;
 
 /// The Nginx of this node.
 pub(super) struct Nginx {
@@ -21,6 +28,8 @@ pub(super) struct Nginx {
     /// The runtime directory of Nginx.
     run: PathBuf,
     pub(super) health: Health,
+    /// The backends that pass their checks again, but that the running configuration still marks as down.
+    pub(super) reserve: BTreeSet<SocketAddr>,
     /// True if Nginx has been told to reload since its configuration was last written.
     is_reported: bool,
 }
@@ -35,7 +44,7 @@ impl Nginx {
     pub(super) fn new(source: String, checks: Checks, run: PathBuf) -> Self {
         let before = fs::read_to_string(running(&run)).unwrap_or_default();
         let health = Health::new(checks, backends(&source), &marked(&before), Instant::now());
-        Self { source, run, health, is_reported: false }
+        Self { source, run, health, reserve: BTreeSet::new(), is_reported: false }
     }
 
     /// Updates the running configuration, and returns true if Nginx has to reload it. Reads the file on every call, because Nginx may have
@@ -44,11 +53,9 @@ impl Nginx {
         let path = running(&self.run);
         // The file does not exist while Nginx is not running.
         let Ok(found) = fs::read_to_string(&path) else { return false };
-        let mut out = self.health.out();
-        if backends(&self.source).iter().any(|it| !out.contains(it) && !withheld.contains(it)) {
-            out.extend(withheld);
-        }
-        let wanted = mark(&self.source, &self.health.failing(), &out);
+        let pid_file = self.run.join("pid");
+        let count_workers = || workers::list(&pid_file).map_or(0, |workers| workers.len());
+        let wanted = self.render(&found, withheld, count_workers, Instant::now());
         if found != wanted {
             if let Err(error) = write(&path, wanted.as_bytes()) {
                 log(&format!("cannot write {}: {error}", path.display()));
@@ -58,6 +65,28 @@ impl Nginx {
         }
         self.is_reported = self.is_reported || self.report().is_some();
         found != wanted
+    }
+
+    /// Chooses the reserve, and returns the configuration that Nginx should run instead of `found`.
+    fn render(
+        &mut self,
+        found: &str,
+        withheld: &BTreeSet<SocketAddr>,
+        count_workers: impl FnOnce() -> usize,
+        now: Instant,
+    ) -> String {
+        let all = backends(&self.source);
+        let mut out = self.health.out();
+        if !all.is_subset(&(&out | withheld)) {
+            out.extend(withheld);
+        }
+        self.reserve = marked(found);
+        self.reserve.retain(|at| self.health.has_just_recovered(*at, now));
+        let is_needed = all.is_subset(&(&out | &self.reserve));
+        if !self.reserve.is_empty() && (is_needed || count_workers() < MANY_WORKERS) {
+            self.reserve.clear();
+        }
+        mark(&self.source, &(&self.health.failing() | &self.reserve), &(&out | &self.reserve))
     }
 
     /// Sends SIGHUP to Nginx so that it reloads. Returns `None` if Nginx is not running yet.
@@ -74,9 +103,75 @@ impl Nginx {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use formats::nginx::server;
 
     use super::*;
+
+    fn address(number: u8) -> SocketAddr {
+        SocketAddr::from(([10, 0, 0, number], 6443))
+    }
+
+    /// An Nginx with two backends, whose old workers never exit.
+    struct Simulation {
+        nginx: Nginx,
+        config: String,
+        workers: usize,
+        now: Instant,
+    }
+
+    impl Simulation {
+        fn with_workers(workers: usize) -> Self {
+            let config = format!("{}\n{}\n", server(address(1)), server(address(2)));
+            let checks = Checks::of_api_servers(String::new());
+            let nginx = Nginx::new(config.clone(), checks, "/nonexistent".into());
+            Self { nginx, config, workers, now: Instant::now() }
+        }
+
+        /// Checks the backends once a second, and returns those that get no clients afterwards.
+        fn run(&mut self, seconds: u32, passing: &[u8]) -> BTreeSet<SocketAddr> {
+            for _ in 0..seconds {
+                self.now += Duration::from_secs(1);
+                for number in [1, 2] {
+                    self.nginx.health.note(address(number), passing.contains(&number), self.now);
+                }
+                let next = self.nginx.render(&self.config, &[].into(), || self.workers, self.now);
+                self.workers += usize::from(next != self.config);
+                self.config = next;
+            }
+            marked(&self.config)
+        }
+    }
+
+    #[test]
+    fn limits_workers_during_hour_of_flapping() {
+        for (seconds, limit) in [(5, 12), (60, 12), (290, 12), (310, 24), (700, 12)] {
+            let mut simulation = Simulation::with_workers(1);
+            for _ in 0..3600 / (seconds + 5) {
+                assert_eq!(simulation.run(5, &[2]), [address(1)].into());
+                simulation.run(seconds, &[1, 2]);
+            }
+            assert!(simulation.workers <= limit, "{} after {seconds} s each", simulation.workers);
+        }
+    }
+
+    #[test]
+    fn keeps_backend_in_reserve_only_while_that_helps() {
+        let in_reserve = || {
+            let mut simulation = Simulation::with_workers(MANY_WORKERS);
+            simulation.run(5, &[2]);
+            assert_eq!(simulation.run(5, &[1, 2]), [address(1)].into());
+            assert_eq!(simulation.nginx.reserve, [address(1)].into());
+            simulation
+        };
+        assert_eq!(in_reserve().run(5, &[1]), [address(2)].into(), "the other backend fails");
+        assert_eq!(in_reserve().run(300, &[1, 2]), [].into(), "the backend is stable");
+        assert_eq!(Simulation { workers: 2, ..in_reserve() }.run(1, &[1, 2]), [].into());
+        let mut relapse = in_reserve();
+        relapse.run(5, &[2]);
+        assert_eq!(relapse.nginx.reserve, [].into());
+    }
 
     #[test]
     fn marks_backends_again_after_restart() {

@@ -244,7 +244,14 @@ impl Steering {
         for at in findings.withheld.difference(&report.withheld) {
             log(&format!("{at} gets no new clients: its host does not reach Services"));
         }
-        (report.asked, report.withheld) = (monitor.asked(), findings.withheld);
+        report.asked = monitor.asked();
+        report.withheld = findings.withheld;
+        if let Some(nginx) = &self.nginx {
+            for at in nginx.reserve.difference(&report.reserve) {
+                log(&format!("{at} has recovered, but stays in reserve: Nginx has many workers"));
+            }
+            report.reserve.clone_from(&nginx.reserve);
+        }
     }
 }
 

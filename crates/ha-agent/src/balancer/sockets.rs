@@ -1,15 +1,16 @@
 //! The established TCP connections of this host, listed and closed through the kernel's socket diagnostics (sock_diag(7)).
-#![expect(clippy::disallowed_methods, reason = "reads the processes of the proxy")]
 
 use std::collections::BTreeSet;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::{fs, io};
 
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, send, socket_with,
 };
+
+use super::workers;
 
 /// The types of messages.
 const ERROR: u16 = 2;
@@ -56,7 +57,7 @@ pub(super) fn close_those_of_proxy(pid_file: &Path, backend: SocketAddr) -> io::
     if all.is_empty() || !rustix::process::geteuid().is_root() {
         return Ok(());
     }
-    let users = users_of_children(fs::read_to_string(pid_file)?.trim())?;
+    let users: BTreeSet<_> = workers::list(pid_file)?.iter().map(|worker| worker.user).collect();
     all.iter().filter(|it| users.contains(&it.user)).try_for_each(close)
 }
 
@@ -66,17 +67,6 @@ fn close(connection: &Connection) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result.map(drop),
     }
-}
-
-fn users_of_children(parent: &str) -> io::Result<BTreeSet<u32>> {
-    let user = |entry: fs::DirEntry| {
-        let status = fs::read_to_string(entry.path().join("status")).ok()?;
-        let field = |name: &str| {
-            status.lines().find_map(|it| it.strip_prefix(name)?.split_whitespace().next())
-        };
-        (field("PPid:")? == parent).then(|| field("Uid:")?.parse().ok())?
-    };
-    Ok(fs::read_dir("/proc")?.flatten().filter_map(user).collect())
 }
 
 /// Lists the connections of the family of `like` that have this local and remote port. 0 stands for any port.
@@ -148,6 +138,7 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
 }
 
 #[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "opens connections to list")]
 mod tests {
     use std::net::{TcpListener, TcpStream};
 
