@@ -59,9 +59,21 @@ pub(super) async fn service(answer: fn(&str) -> (u16, &'static str)) -> (String,
 
 /// Starts a server that implements the bucket `b`.
 pub(super) async fn serve_bucket() -> (String, Objects, Heads) {
+    serve_strict_bucket(|_| None).await
+}
+
+/// Like [`serve_bucket`], but answers a request with the status that `rejects` returns for its head.
+pub(super) async fn serve_strict_bucket(
+    rejects: fn(&str) -> Option<u16>,
+) -> (String, Objects, Heads) {
+    // The parts of the current upload, by their queries, which begin with their numbers.
+    let mut parts = BTreeMap::<String, Vec<u8>>::new();
     let objects = Objects::default();
     let all = Arc::clone(&objects);
     let (at, heads) = serve(move |head, body| {
+        if let Some(status) = rejects(head) {
+            return (status, Vec::new());
+        }
         let mut all = all.lock().unwrap();
         let (method, target) = head.split_once(' ').unwrap();
         let target = target.split_once(' ').unwrap().0;
@@ -70,6 +82,17 @@ pub(super) async fn serve_bucket() -> (String, Objects, Heads) {
             return (200, listed(&all, query).into_bytes());
         };
         match method {
+            "POST" => {
+                let content = std::mem::take(&mut parts).into_values().collect::<Vec<_>>().concat();
+                if query.contains("uploadId") {
+                    all.insert(key.to_owned(), content);
+                }
+                (200, b"<Result><UploadId>u</UploadId><ETag>x</ETag></Result>".to_vec())
+            }
+            "PUT" if query.contains("uploadId") => {
+                parts.insert(query.to_owned(), body);
+                (200, vec![])
+            }
             "PUT" if all.contains_key(key) && head.contains("if-none-match: *") => (412, vec![]),
             "PUT" => {
                 all.insert(key.to_owned(), body);

@@ -1,5 +1,6 @@
 //! Access to the objects of an S3 bucket, by names relative to the configured prefix.
 
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use clients::http::{self, Proxy};
@@ -13,7 +14,7 @@ use object_store::{
 };
 use rustls::crypto::ring;
 
-use super::s3_error::describe;
+use super::s3_error::{describe, is_rejected};
 use crate::error::AgentError;
 
 /// The timeout for transferring one part.
@@ -179,8 +180,12 @@ fn build(builder: AmazonS3Builder) -> Result<AmazonS3, AgentError> {
     builder.build().map_err(invalid)
 }
 
+/// Returns a closure for `map_err`. A request whose form the server has rejected gets the kind `Unsupported`.
 pub(super) fn failed(doing: String) -> impl FnOnce(Error) -> AgentError {
-    move |error| AgentError::failed(doing)(std::io::Error::other(describe(&error)))
+    move |error| {
+        let kind = if is_rejected(&error) { ErrorKind::Unsupported } else { ErrorKind::Other };
+        AgentError::failed(doing)(io::Error::new(kind, describe(&error)))
+    }
 }
 
 #[cfg(test)]

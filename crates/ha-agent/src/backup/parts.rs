@@ -62,6 +62,24 @@ pub(super) async fn send(
     done
 }
 
+/// Begins an upload in parts, sends one byte and aborts, which leaves no object. Does nothing if the snapshot itself was sent in parts.
+pub(super) async fn try_out(objects: &Objects, manifest: &Manifest) -> Result<(), AgentError> {
+    if PART < manifest.size {
+        return Ok(());
+    }
+    let doing = format!(
+        "make a multipart upload to the bucket {}, which snapshots above {} MiB need",
+        objects.bucket.name,
+        PART >> 20
+    );
+    let at = objects.at(&format!("{}.trial", manifest.name))?;
+    let id = objects.current.create_multipart(&at).await.map_err(failed(doing.clone()))?;
+    let sent = objects.current.put_part(&at, &id, 0, vec![0_u8].into()).await;
+    // Uploads also work with keys that may not abort one.
+    let _ = objects.current.abort_multipart(&at, &id).await;
+    sent.map(drop).map_err(failed(doing))
+}
+
 struct Upload<'a> {
     objects: &'a Objects,
     at: Path,

@@ -28,11 +28,20 @@ pub(super) fn describe(error: &(dyn Error + 'static)) -> String {
     answer(&error.to_string())
 }
 
-/// Returns true if the server does not support the request (status 501 or 405).
+/// Returns true if the server says that it does not support the request.
 pub(super) fn is_not_implemented(error: &object_store::Error) -> bool {
-    let text = error.to_string();
-    let status = text.split_once(STATUS).map(|it| it.1).unwrap_or_default();
-    status.starts_with("501") || status.starts_with("405")
+    has_status(error, "501")
+        || has_status(error, "405")
+        || code(&error.to_string()) == Some("NotImplemented")
+}
+
+/// Returns true if the server rejects the form of the request, as some do for a header that they do not know.
+pub(super) fn is_rejected(error: &object_store::Error) -> bool {
+    is_not_implemented(error) || has_status(error, "400")
+}
+
+fn has_status(error: &object_store::Error, status: &str) -> bool {
+    error.to_string().split_once(STATUS).is_some_and(|(_, rest)| rest.starts_with(status))
 }
 
 /// Returns true if a "not found" error means that the object is missing, rather than the bucket or the caller's account.

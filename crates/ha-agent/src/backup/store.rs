@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use tokio::sync::mpsc;
 use super::objects::{Objects, failed};
 use super::parts;
 use super::s3_error::{is_absent, is_not_implemented};
+use crate::daemon::log;
 use crate::error::AgentError;
 
 /// The number of snapshots whose manifests are fetched, or whose objects are removed, at the same time.
@@ -24,6 +26,7 @@ const ASKED: usize = 16;
 /// The snapshots in one S3 bucket.
 pub(super) struct Store {
     objects: Objects,
+    keys: Option<Keys>,
 }
 
 /// The result of uploading a snapshot.
@@ -63,7 +66,28 @@ impl Download {
 impl Store {
     /// Creates the client without contacting the server. Without `keys`, it uses the credentials of the machine's role.
     pub(super) fn open(bucket: Bucket, keys: Option<Keys>) -> Result<Self, AgentError> {
-        Ok(Self { objects: Objects::open(bucket, keys, AmazonS3Builder::new())? })
+        Ok(Self { objects: Objects::open(bucket, keys.clone(), AmazonS3Builder::new())?, keys })
+    }
+
+    /// Returns a client that sends no checksum header, if that header may be why a write has failed. Some services reject it, or only
+    /// on the parts of a large object. The signature of each request still covers its content.
+    fn fallback<T>(&self, result: &Result<T, AgentError>) -> Option<Self> {
+        let Err(AgentError::Failed { source, .. }) = result else { return None };
+        if source.kind() != ErrorKind::Unsupported || self.objects.bucket.skip_checksum {
+            return None;
+        }
+        log(&format!("trying the upload without a checksum header: {source}"));
+        let bucket = Bucket { skip_checksum: true, ..self.objects.bucket.clone() };
+        Self::open(bucket, self.keys.clone()).ok()
+    }
+
+    /// Verifies that the bucket will also accept snapshots that have grown too large for one request.
+    pub(super) async fn try_parts(&self, manifest: &Manifest) -> Result<(), AgentError> {
+        let result = parts::try_out(&self.objects, manifest).await;
+        match self.fallback(&result) {
+            Some(store) => parts::try_out(&store.objects, manifest).await,
+            None => result,
+        }
     }
 
     /// Lists the snapshots that match `of`, ordered by name.
@@ -100,7 +124,12 @@ impl Store {
     ) -> Result<Brought, AgentError> {
         let file = Arc::new(file);
         for named in manifest.names() {
-            if let Some(brought) = self.upload_as(&file, &named).await? {
+            let mut result = self.upload_as(&file, &named).await;
+            if let Some(store) = self.fallback(&result) {
+                // If the header was not the cause, the first error is the one to report.
+                result = store.upload_as(&file, &named).await.or(result);
+            }
+            if let Some(brought) = result? {
                 return Ok(brought);
             }
         }
@@ -263,7 +292,7 @@ mod tests {
     use sha256::{Sha256, hex};
 
     use super::*;
-    use crate::backup::fake_bucket::{bucket, keys, serve_bucket, service};
+    use crate::backup::fake_bucket::{bucket, keys, serve_bucket, serve_strict_bucket, service};
 
     const NAME: &str = "p.n.20261129T020000Z";
     const NEXT: &str = "p.n.20261129T020001Z";
@@ -327,6 +356,34 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn omits_checksum_that_service_rejects() {
+        let services: [fn(&str) -> Option<u16>; 3] = [
+            |head| (head.contains("partNumber=") && head.contains("x-amz-checksum")).then_some(501),
+            |head| head.contains("x-amz-checksum-algorithm").then_some(400),
+            |head| head.contains("x-amz-checksum").then_some(400),
+        ];
+        let data = "x".repeat(6 << 20);
+        for rejects in services {
+            let (at, objects, _) = serve_strict_bucket(rejects).await;
+            let store = Store::open(bucket(&at), Some(keys())).unwrap();
+            store.try_parts(&snapshot("1", "small").1).await.unwrap();
+            assert!(objects.lock().unwrap().is_empty());
+            let (file, manifest) = snapshot("1", &data);
+            store.upload(file, &manifest).await.unwrap();
+            assert!(objects.lock().unwrap().values().any(|it| it == data.as_bytes()));
+        }
+    }
+
+    #[tokio::test]
+    async fn finds_early_that_service_refuses_parts() {
+        let (at, _, _) =
+            serve_strict_bucket(|head| head.contains("partNumber=").then_some(403)).await;
+        let store = Store::open(bucket(&at), Some(keys())).unwrap();
+        let error = store.try_parts(&snapshot("1", "small").1).await.unwrap_err().to_string();
+        assert!(error.contains("which snapshots above 5 MiB need"), "{error}");
+    }
+
+    #[tokio::test]
     async fn requests_role_credentials() {
         let (at, asked) = service(|head| match head.split(' ').nth(1).unwrap() {
             "/latest/api/token" => (200, "token"),
@@ -341,7 +398,7 @@ mod tests {
         })
         .await;
         let begin = AmazonS3Builder::new().with_metadata_endpoint(&at);
-        let store = Store { objects: Objects::open(bucket(&at), None, begin).unwrap() };
+        let store = Store { objects: Objects::open(bucket(&at), None, begin).unwrap(), keys: None };
         assert_eq!(store.find("p.n.1").await.unwrap(), None);
         let asked = asked.lock().unwrap().clone();
         let last = asked.last().unwrap();

@@ -68,8 +68,13 @@ pub(super) async fn deliver(
         return Ok(*manifest);
     }
     Box::pin(upload(root, settings, schedule)).await?;
+    let store = open(root, settings).await?;
+    // A problem of future snapshots is no reason to stop an upgrade.
+    if manifest.before_upgrade.is_none() {
+        Box::pin(store.try_parts(&manifest)).await?;
+    }
     // The service may have been the first to upload the snapshot, so the result above need not include it.
-    open(root, settings).await?.locate(&manifest).await
+    store.locate(&manifest).await
 }
 
 async fn upload_waiting(
