@@ -106,6 +106,25 @@ provider_version() {
     say "${id##*[@#]}"
 }
 
+# need_qemu MACHINE PACKAGE: installs the tools for a virtual machine of this architecture, unless they are there.
+need_qemu() {
+    [[ -c /dev/net/tun ]] || fail 'the virtual machine needs /dev/net/tun'
+    if ! have "qemu-system-$1" || ! have mkfs.ext4; then
+        say "lab: Debian packages $2 e2fsprogs" >&2
+        apt-get update -qq >&2
+        DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$2" e2fsprogs >/dev/null
+    fi
+}
+
+# The part of a recipe for scripts/lab-layer that lets a virtual machine on amd64 boot.
+# shellcheck disable=SC2034 # read by the scripts that source this file
+kernel_recipe='mkdir -p /etc/initramfs-tools/conf.d /usr/share/initramfs-tools/modules.d
+echo MODULES=list >/etc/initramfs-tools/conf.d/lab
+printf "%s\n" virtio_pci virtio_blk ext4 >/usr/share/initramfs-tools/modules.d/lab
+install_packages udev kmod zstd initramfs-tools linux-image-cloud-amd64
+cp -L /boot/vmlinuz-* /boot/kernel
+cp -L /boot/initrd.img-* /boot/initrd'
+
 # image_entry NAME ENTRYPOINT [ARGUMENTS]: adds a container image whose only layer is ./layer.tar. ENTRYPOINT and ARGUMENTS are
 # comma-separated JSON strings.
 images=()

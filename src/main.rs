@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
-use terraform_provider_ha::commands::{migrate, status, support};
+use terraform_provider_ha::commands::{abandon, migrate, status, support};
 use terraform_provider_ha::resources::registry;
 use tfplugin::serve::{About, Command, run_with_commands};
 use tfplugin::service::Service;
@@ -33,6 +33,12 @@ const MIGRATE: Command = Command {
     run: migrate::run,
 };
 
+const ABANDON: Command = Command {
+    name: "abandon",
+    help: "list the creates that have stopped halfway, or remove the one with this ID from its hosts",
+    run: abandon::run,
+};
+
 /// `OPEN_MAX` of macOS, above which it may refuse a limit of open files.
 const MAX_OPEN_FILES: u64 = 10_240;
 
@@ -49,7 +55,7 @@ fn raise_open_file_limit() {
 
 fn main() -> ExitCode {
     raise_open_file_limit();
-    run_with_commands(&ABOUT, &[STATUS, SUPPORT, MIGRATE], |lifecycle| {
+    run_with_commands(&ABOUT, &[STATUS, SUPPORT, MIGRATE, ABANDON], |lifecycle| {
         Service::new(registry(), lifecycle)
     })
 }

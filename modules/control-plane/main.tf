@@ -449,7 +449,8 @@ data "ha_control_plane_status" "this" {
 }
 
 data "ha_load_balancer_status" "this" {
-  count = length(ha_load_balancer.this)
+  # A count must not depend on a resource: during `terraform import`, those that are not in the state yet are unknown.
+  count = length(var.load_balancer_nodes) == 0 ? 0 : 1
 
   load_balancer = sensitive(ha_load_balancer.this[0].access)
 }

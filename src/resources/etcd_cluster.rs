@@ -36,6 +36,7 @@ use serde::{Deserialize, Serialize};
 use self::consistency::Consistency;
 use self::membership::Listed;
 use self::model::{EtcdClusterModel, keys, members};
+pub(super) use self::restore::consumer_fleet;
 use crate::actions::etcd::{Access, HostLayout, HostObservation, RunConfig, ca_statuses};
 use crate::shared::host_key_pins::Locations;
 use crate::shared::host_resource::CommonPrivate;

@@ -17,6 +17,7 @@ pub(crate) mod maintenance;
 pub(crate) mod node_join;
 pub(crate) mod node_pool;
 pub(crate) mod preinstall;
+pub(crate) mod unfinished;
 
 use tfplugin::api::Registry;
 

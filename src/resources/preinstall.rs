@@ -14,6 +14,7 @@ use tfplugin::model::Nothing;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
+use super::unfinished::warn_of_etcd_cluster;
 use crate::actions::preinstall::{Software, preinstall};
 use crate::engine::chain;
 use crate::provider::{Client, Ha};
@@ -90,8 +91,9 @@ impl Resource for Preinstall {
         Applied { diags, ..applied(wanted.planned) }
     }
 
-    async fn delete(&self, _: &Client, _: Object<Self>, _: &Context) -> Deleted<Self> {
-        Deleted::Gone(Diagnostics::new())
+    async fn delete(&self, client: &Client, object: Object<Self>, _: &Context) -> Deleted<Self> {
+        // After an interrupted create of its etcd cluster, this is the module's only resource in the state.
+        Deleted::Gone(warn_of_etcd_cluster(client, &object.state.name.or_default()).await)
     }
 }
 

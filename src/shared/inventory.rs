@@ -9,19 +9,23 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+use sha256::{Sha256, hex};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model::configured;
 use tfplugin::serve::log_directory;
 use tfplugin::value::Value;
 
 use super::host::{HostModel, target};
+use super::host_key_pins::HostKeyPins;
 use super::{control_plane_access, etcd_access};
 use crate::actions::backup;
 use crate::actions::layer::Layer;
 use crate::actions::local_file::{create_file, remove_file, replace_file};
 use crate::engine::Fleet;
+use crate::engine::record::Record;
 use crate::provider::{Client, Unresolved};
 
 /// The short name of the provider, as in `terraform-provider-ha`.
@@ -101,6 +105,22 @@ impl Known {
     }
 }
 
+/// A create that has begun, and is not known to have finished.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UnfinishedCreate {
+    /// The record that it writes to its hosts. A create that resumes an earlier one writes the ID of that one instead.
+    pub(crate) record: Record,
+    pub(crate) host_keys: HostKeyPins,
+}
+
+/// The inventory entry of an unfinished create.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct NotedCreate {
+    /// The login settings from the provider block, without secrets.
+    pub(crate) provider: Json,
+    pub(crate) create: UnfinishedCreate,
+}
+
 /// Reads the inventory of the current user.
 ///
 /// # Errors
@@ -121,13 +141,15 @@ pub(crate) fn explained(errors: &Diagnostics) -> String {
 #[derive(Clone, Debug)]
 pub(crate) struct Inventory {
     directory: PathBuf,
+    /// The directory of the unfinished creates.
+    creates: PathBuf,
     provider: Json,
 }
 
 impl Inventory {
     /// Creates an inventory below the log directory `logs`. `provider` holds the settings of the provider block, without secrets.
     pub(crate) fn new(logs: &Path, provider: Json) -> Self {
-        Self { directory: logs.join("objects"), provider }
+        Self { directory: logs.join("objects"), creates: logs.join("unfinished"), provider }
     }
 
     /// Saves the entry of a resource, with the SSH keys that its hosts presented. A host that did not answer keeps its earlier key, unless
@@ -140,7 +162,7 @@ impl Inventory {
         host_keys: &BTreeMap<String, String>,
     ) {
         let path = self.path(resource, id);
-        let before = read(&path);
+        let before: Option<Known> = read(&path);
         let noted_key = |key: &str, transport: &Json| {
             let noted = &before.as_ref()?.access["hosts"][key]["host"];
             let (was, is) = (&noted["instance_id"], &transport["instance_id"]);
@@ -172,14 +194,33 @@ impl Inventory {
 
     /// Returns all entries, sorted by resource type. Unreadable entries are skipped.
     pub(crate) fn all(&self) -> io::Result<Vec<Known>> {
-        let entries = match fs::read_dir(&self.directory) {
-            Ok(entries) => entries,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            Err(error) => return Err(error),
-        };
-        let mut paths = entries.map(|it| Ok(it?.path())).collect::<io::Result<Vec<_>>>()?;
-        paths.sort();
-        Ok(paths.iter().filter_map(|it| read(it)).collect())
+        read_all(&self.directory)
+    }
+
+    /// Saves the entry of a create. A failure is only logged.
+    pub(crate) fn keep_create(&self, create: &UnfinishedCreate) {
+        let entry = NotedCreate { provider: self.provider.clone(), create: create.clone() };
+        if let Err(error) = write(&self.path_of_create(create), &entry) {
+            tracing::warn!(%error, "could not save the create in the local inventory, which `abandon` reads");
+        }
+    }
+
+    /// Removes the entry of a create, if there is one.
+    pub(crate) fn forget_create(&self, create: &UnfinishedCreate) {
+        // An entry that stays is harmless, because the hosts are asked before it is used.
+        let _ = remove_file(&self.path_of_create(create));
+    }
+
+    /// Returns the entries of the unfinished creates. Unreadable entries are skipped.
+    pub(crate) fn creates(&self) -> io::Result<Vec<NotedCreate>> {
+        read_all(&self.creates)
+    }
+
+    /// Returns the same path for all attempts with one configuration.
+    fn path_of_create(&self, create: &UnfinishedCreate) -> PathBuf {
+        let Record { kind, name, applied, .. } = &create.record;
+        let digest = Sha256::digest(serde_json::json!([kind, name, applied]).to_string());
+        self.creates.join(format!("{}.json", hex(&digest)))
     }
 
     fn path(&self, resource: &str, id: &str) -> PathBuf {
@@ -188,12 +229,23 @@ impl Inventory {
     }
 }
 
-fn read(path: &Path) -> Option<Known> {
+fn read_all<T: DeserializeOwned>(directory: &Path) -> io::Result<Vec<T>> {
+    let entries = match fs::read_dir(directory) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) => return Err(error),
+    };
+    let mut paths = entries.map(|it| Ok(it?.path())).collect::<io::Result<Vec<_>>>()?;
+    paths.sort();
+    Ok(paths.iter().filter_map(|it| read(it)).collect())
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
     serde_json::from_slice(&fs::read(path).ok()?).ok()
 }
 
-fn write(path: &Path, known: &Known) -> io::Result<()> {
-    let text = serde_json::to_vec_pretty(known)?;
+fn write(path: &Path, entry: &impl Serialize) -> io::Result<()> {
+    let text = serde_json::to_vec_pretty(entry)?;
     match create_file(path, &text) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => replace_file(path, &text),
         created => created,

@@ -88,7 +88,7 @@ pub(crate) fn imported<R: HostResource>(id: &str, applied: &Json) -> Result<R::M
         applied: applied.as_object().unwrap().clone(),
         consumers: BTreeSet::new(),
     };
-    R::state_from_record(&record, &import_target)
+    R::state_from_record(&record)
 }
 
 /// Asserts that there is exactly one error, that it is at `path`, and that its title or detail contains `words`.

@@ -19,7 +19,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("shared", &["engine", "actions", "provider"]),
     // `tests` is compiled only for tests, so the compiler keeps it out of the product.
     ("resources", &["engine", "actions", "provider", "shared", "tests"]),
-    ("commands", &["engine", "actions", "provider", "shared"]),
+    ("commands", &["engine", "actions", "provider", "shared", "resources"]),
     ("tests", &["engine", "actions", "provider", "shared", "resources", "commands"]),
 ];
 

@@ -54,6 +54,21 @@ pub enum HostError {
     },
 }
 
+/// The cause and the remedy if a write has failed for lack of space.
+pub(crate) const DISK_FULL: &str = "its disk is full: free space there";
+
+/// Returns the cause and the remedy if the text of a failed write blames the disk. The C libraries word these errors differently.
+pub(crate) fn disk_trouble(text: &str) -> Option<&'static str> {
+    let text = text.to_lowercase();
+    if text.contains("no space left on device") || text.contains("quota exceeded") {
+        Some(DISK_FULL)
+    } else if text.contains("read-only file system") {
+        Some("its disk is read-only: look for disk errors with `dmesg` there")
+    } else {
+        None
+    }
+}
+
 impl HostError {
     /// Returns the name of the host on which the call failed.
     pub fn host(&self) -> &HostName {

@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 
+use super::error::disk_trouble;
 use super::messages::lock_reply::Outcome;
 use super::messages::run_request::Program;
 use super::messages::service_request::Action;
@@ -11,7 +12,7 @@ use super::messages::{
     PutRequest, Record, RemoveRecordRequest, RemoveRequest, RunReply, RunRequest, ServiceRequest,
     Unit, UnlockRequest, journal_entry,
 };
-use super::{Host, HostError};
+use super::{ConnectError, Host, HostError};
 
 /// Timeout for stopping a service, in seconds. It is long so that the service manager's own stop timeout expires first and kills the
 /// service. An API server that has lost etcd does not exit otherwise.
@@ -86,7 +87,8 @@ impl Host {
     pub(super) async fn ask_lock(&self, name: &str, generation: u64) -> Result<Asked, HostError> {
         let request = LockRequest { name: name.to_owned(), generation };
         let call = format!("lock {name}");
-        match self.call(call, async |mut it| it.lock(request).await).await?.outcome {
+        let reply = self.call(call, async |mut it| it.lock(request).await).await;
+        match reply.map_err(unlockable)?.outcome {
             Some(Outcome::Held(claim)) => Ok(Asked::Held(Locked { host: self.clone(), claim })),
             Some(Outcome::Taken(holder)) => Ok(Asked::Taken(holder)),
             Some(Outcome::Outdated(last)) => Ok(Asked::Outdated(last)),
@@ -97,6 +99,15 @@ impl Host {
     fn lock_error(&self, name: &str, reason: String) -> HostError {
         HostError::Failed { host: self.name().clone(), call: format!("lock {name}"), reason }
     }
+}
+
+/// Turns the failure to write a lock into an unreachable host. No other run is the cause, and nothing can be changed on such a host, so
+/// a run continues without it wherever it would without a dead one.
+fn unlockable(error: HostError) -> HostError {
+    let HostError::Failed { host, reason, .. } = error else { return error };
+    let cause = disk_trouble(&reason).unwrap_or("its lock cannot be written");
+    let source = ConnectError::Refused(format!("{cause} ({reason})").into());
+    HostError::Unreachable { host, source: source.into() }
 }
 
 impl Locked {

@@ -12,11 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
+use formats::service::AGENT_STATE;
 use futures_util::future::join_all;
-use host::messages::FactsRequest;
+use host::messages::{Disk, FactsRequest};
 use host::{Host, HostError};
 use planner::health::clocks::{self, Offset};
-use planner::health::{Expiring, Expiry, Health};
+use planner::health::{Advisory, Expiring, Expiry, Health};
 use planner::pki::Certificate;
 use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
@@ -49,10 +50,11 @@ where
     let check_host = async |key: String| {
         let only = BTreeSet::from([key.clone()]);
         let checked = fleet.observe_some(&only, async |key, host| {
-            let (applied, facts) =
-                tokio::try_join!(applied(&host, record), host.facts(FactsRequest::default()))?;
+            let request =
+                FactsRequest { disks: vec![AGENT_STATE.into()], ..FactsRequest::default() };
+            let (applied, facts) = tokio::try_join!(applied(&host, record), host.facts(request))?;
             match applied {
-                Some(applied) => Ok(Ok((check(key, host, applied).await?, Offset(facts.ahead)))),
+                Some(applied) => Ok(Ok((check(key, host, applied).await?, facts))),
                 None => Ok(Err(format!("the host has no readable record {record}").into())),
             }
         });
@@ -68,15 +70,27 @@ where
     let (mut results, mut clocks, mut health) =
         (BTreeMap::new(), BTreeMap::new(), Health::default());
     for (key, result) in join_all(keys.into_iter().map(check_host)).await {
-        let checked = result.map(|(result, clock)| {
+        let checked = result.map(|(result, facts)| {
             results.insert(key.clone(), result);
-            clocks.insert(key.clone(), clock);
+            clocks.insert(key.clone(), Offset(facts.ahead));
+            health.advisories.extend(facts.disks.iter().filter_map(|disk| unwritable(&key, disk)));
         });
         health.topology.addresses.extend(fleet.ssh_address(&key).map(|it| (key.clone(), it)));
         health.hosts.insert(key, checked);
     }
-    health.advisories = clocks::advisories(&clocks);
+    health.advisories.extend(clocks::advisories(&clocks));
     (results, health)
+}
+
+/// Returns advice if nothing can be written to this disk of a host.
+fn unwritable(host: &str, disk: &Disk) -> Option<Advisory> {
+    if disk.is_read_only {
+        Some(Advisory::ReadOnlyDisk(host.to_owned()))
+    } else if 0 < disk.used && disk.available == 0 {
+        Some(Advisory::FullDisk(host.to_owned()))
+    } else {
+        None
+    }
 }
 
 /// Records the addresses at which the next layer uses the hosts.

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use super::applied::Applied;
 use super::layout::{engine_units, hook_unit, keepalived_unit};
 use super::proxy_status::answer;
-use super::{KIND, LOG_LINES, peers};
+use super::{KIND, LOG_LINES, holders, peers};
 use crate::actions::health::{Services, check_hosts, retry_until};
 use crate::engine::Fleet;
 
@@ -54,15 +54,16 @@ pub(in crate::actions) async fn check(fleet: &Fleet, name: &ClusterName, by: Ins
         health.topology.upstream.extend(node.backends.values().map(|it| it.endpoint));
         health.topology.reached.extend(up().map(|it| it.endpoint.ip()));
     }
-    if let Some(address) = nodes.values().find_map(|it| it.virtual_ip) {
-        let holders =
-            retry_until(async || holders(fleet, &health, address).await, |it| it.len() == 1);
-        if let Ok(holders) = timeout_at(by, holders).await {
-            health.problems.extend(address_problems(&health, name, address, &holders));
-            if holders.is_empty() {
-                health.topology.working.clear();
-            }
-        }
+    // Each address counts, because the record of one node may be outdated.
+    let addresses: BTreeSet<_> = nodes.values().filter_map(|node| node.virtual_ip).collect();
+    let mut is_held = addresses.is_empty();
+    for address in addresses {
+        let found = timeout_at(by, holders::check(fleet, &health, name, address)).await;
+        is_held |= found.as_ref().map_or(true, |found| found.is_held);
+        health.problems.extend(found.into_iter().flat_map(|found| found.problems));
+    }
+    if !is_held {
+        health.topology.working.clear();
     }
 
     let units = units(name);
@@ -187,43 +188,4 @@ fn backend_faults(backends: &BTreeMap<String, Server>) -> Vec<Fault> {
         detail: detail(it),
     };
     down.into_iter().map(fault).collect()
-}
-
-/// Lists the checked hosts that have the address now.
-async fn holders(fleet: &Fleet, health: &Health, address: IpAddr) -> Vec<String> {
-    let checked = health.hosts.iter().filter(|(_, it)| it.is_ok()).map(|(key, _)| key.clone());
-    let answers = fleet
-        .observe_some(&checked.collect(), async |_, host| host.facts(FactsRequest::default()).await)
-        .await;
-    let has_address =
-        |facts: &host::Facts| facts.addresses.iter().any(|it| it.address.parse() == Ok(address));
-    answers
-        .into_iter()
-        .filter(|(_, it)| it.as_ref().is_ok_and(has_address))
-        .map(|it| it.0)
-        .collect()
-}
-
-/// Reports a virtual IP with no holder or with several, unless another problem explains that.
-fn address_problems(
-    health: &Health,
-    name: &ClusterName,
-    address: IpAddr,
-    holders: &[String],
-) -> Vec<Problem> {
-    let unit = keepalived_unit(name);
-    let is_broken =
-        |key: &String| health.problems.iter().any(|it| it.host == *key && it.fault.is_outage());
-    let (hosts, fault): (Vec<_>, _) = match holders {
-        // A host that was not checked may be the holder.
-        [] if health.hosts.values().all(Result::is_ok) => (
-            health.hosts.keys().filter(|it| !is_broken(it)).collect(),
-            Fault::UnheldAddress(address),
-        ),
-        [_, _, ..] if !holders.iter().any(is_broken) => {
-            (holders.iter().collect(), Fault::SharedAddress(address))
-        }
-        _ => return Vec::new(),
-    };
-    hosts.into_iter().map(|key| Problem::new(key, &unit, fault.clone())).collect()
 }

@@ -9,6 +9,7 @@ use host::{HostError, Locked};
 use planner::load_balancer::{Desired, NetworkConflicts, Placement};
 use planner::name::Name;
 
+use super::layout::is_in_network;
 use super::perform::keys;
 use super::{Balancer, HostLayout, RunConfig};
 use crate::actions::{Recorded, record_name};
@@ -76,9 +77,15 @@ impl Balancer<'_> {
         let limit = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
         let request = |key: &str| {
             let observation = self.observations.get(key).filter(|it| !it.holds())?;
+            let address = virtual_ip.address.address();
+            // A host with a strict reverse path filter ignores a question from an address of another network.
+            let own = match observation.addresses.iter().find(|own| is_in_network(own, address)) {
+                Some(own) => own.address.clone(),
+                None => self.layouts.get(key)?.placement.address.to_string(),
+            };
             Some(ListenRequest {
-                address: virtual_ip.address.address().to_string(),
-                own: self.layouts.get(key)?.placement.address.to_string(),
+                address: address.to_string(),
+                own,
                 interface: observation.wanted.interface.as_ref()?.to_string(),
                 limit,
             })

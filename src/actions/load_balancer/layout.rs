@@ -1,11 +1,11 @@
 //! The paths of a node's files and units, and their desired contents.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use formats::balancer::Peers;
 use formats::service::{self, AgentService, Definition, Service};
 use planner::load_balancer::{
-    Desired, Engine, Files, Interface, Network, Placement, Protocol, Proxy, Versions,
+    Desired, Engine, Files, Interface, Interfaces, Network, Placement, Protocol, Proxy, Versions,
     address_change, change_unit, keepalived, peers, proxy, proxy_services, proxy_unit, proxy_units,
     vrrp,
 };
@@ -95,6 +95,12 @@ pub(super) fn keepalived_unit(name: &ClusterName) -> String {
 /// Returns the unit that runs `on_change`.
 pub(super) fn hook_unit(name: &ClusterName) -> String {
     format!("{}.service", change_unit(name))
+}
+
+/// Returns true if `other` is in the network of this address of a host.
+pub(super) fn is_in_network(own: &Address, other: IpAddr) -> bool {
+    let network = || Network::new(own.address.parse().ok()?, u8::try_from(own.prefix).ok()?);
+    network().is_some_and(|network| network.has(other))
 }
 
 impl HostLayout {
@@ -196,13 +202,23 @@ impl HostLayout {
         if let Some(named) = named {
             return is_there(named).then(|| named.clone());
         }
-        let at = virtual_ip.address.address();
-        let fits = |it: &&Address| {
-            let own = it.address.parse().ok()?;
-            let network = Network::new(own, u8::try_from(it.prefix).ok()?)?;
-            (own == self.placement.address && network.has(at)).then_some(())
-        };
-        addresses.iter().find(|it| fits(it).is_some())?.interface.parse().ok()
+        let fits =
+            |own: &&Address| self.is_own(own) && is_in_network(own, virtual_ip.address.address());
+        addresses.iter().find(fits)?.interface.parse().ok()
+    }
+
+    fn is_own(&self, address: &Address) -> bool {
+        address.address.parse() == Ok(self.placement.address)
+    }
+
+    /// Returns the interface that has the node's own address, unless the virtual IP is on that interface too.
+    pub(super) fn second_interface(
+        &self,
+        desired: &Desired,
+        addresses: &[Address],
+    ) -> Option<Interface> {
+        let own = addresses.iter().find(|address| self.is_own(address))?.interface.parse().ok()?;
+        (own != self.interface(desired, addresses)?).then_some(own)
     }
 
     /// Renders the node's files for the host's addresses, program versions and agent. Omits keepalived if there is no interface for the
@@ -211,6 +227,7 @@ impl HostLayout {
         &self,
         desired: &Desired,
         addresses: &[Address],
+        second_interface: Option<Interface>,
         versions: Versions,
         agent: [u8; 32],
     ) -> Option<Wanted> {
@@ -236,12 +253,19 @@ impl HostLayout {
         let (mut moves, mut hook) = (None, None);
         // A host that is leaving gets no keepalived configuration.
         let interface = self.interface(desired, addresses);
-        if let Some(interface) = &interface
-            && let Some(text) = vrrp(desired, &self.key, interface, versions, &self.program_files)
+        let interfaces =
+            interface.clone().map(|virtual_ip| Interfaces { virtual_ip, own: second_interface });
+        if let Some(interfaces) = &interfaces
+            && let Some(text) = vrrp(desired, &self.key, interfaces, versions, &self.program_files)
         {
             moves = Some(file(self.files.vrrp(), text));
             let own = self.placement.address;
-            units.push(unit(keepalived(desired, own, interface, &self.program_files)?)?);
+            units.push(unit(keepalived(
+                desired,
+                own,
+                &interfaces.virtual_ip,
+                &self.program_files,
+            )?)?);
             if let Some(service) = address_change(desired, &self.key, &self.program_files) {
                 hook = Some(install(&AgentService::ADDRESS_CHANGE, service)?);
             }

@@ -4,6 +4,7 @@
 //! `observation`). The running configuration is always taken from the process, never from a memory of what was started.
 #![expect(clippy::disallowed_methods, reason = "waits for processes by the clock")]
 
+mod apparmor;
 mod applied;
 mod backends;
 mod check;
@@ -14,6 +15,7 @@ pub(crate) mod fake;
 mod fake_nginx;
 #[cfg(test)]
 mod fake_proxy;
+mod holders;
 mod host_facts;
 mod layout;
 mod observation;
@@ -135,10 +137,12 @@ impl<'a> Balancer<'a> {
 
     /// Observes all hosts. `new_key` is the key for the monitors, if no host has one yet.
     async fn observe_hosts(&mut self, new_key: &str) {
-        self.observe_once(new_key).await;
+        self.observe_once(new_key, false).await;
+        let postpones_vrrp_move =
+            observation::postpones_vrrp_move(&self.observations, &self.run_config);
         let markers = self.observations.values().filter_map(|it| it.marker.as_ref());
-        if self.run_config.own.resumes(markers) {
-            self.observe_once(new_key).await;
+        if self.run_config.own.resumes(markers) || postpones_vrrp_move {
+            self.observe_once(new_key, postpones_vrrp_move).await;
         }
         self.mark_stuck_proxies();
         self.read_keepalived_faults().await;
@@ -167,7 +171,7 @@ impl<'a> Balancer<'a> {
         self.faults = faults.collect();
     }
 
-    async fn observe_once(&mut self, new_key: &str) {
+    async fn observe_once(&mut self, new_key: &str, postpones_vrrp_move: bool) {
         let (layouts, run_config) = (&self.layouts, &self.run_config);
         let (tried, failed) = (&self.tried, &self.failed);
         let answers = self.fleet.each(async |key, host| {
@@ -178,7 +182,7 @@ impl<'a> Balancer<'a> {
                 Process::Running(running) => !start::has_spec(running, &run_config.desired),
                 _ => false,
             };
-            let observe = || observation::observe(&host, layout, run_config);
+            let observe = || observation::observe(&host, layout, run_config, postpones_vrrp_move);
             let limit = if may_overlap { RELOAD_OVERLAP } else { Duration::ZERO };
             poll(limit, start::POLL_INTERVAL, observe, |it| !it.as_ref().is_ok_and(is_old)).await
         });
@@ -260,9 +264,15 @@ pub async fn observe_all(
     layouts: &BTreeMap<String, HostLayout>,
     run_config: &RunConfig,
 ) -> (BTreeMap<String, HostObservation>, BTreeMap<String, Unusable>) {
-    let answers = fleet
-        .observe(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
-    let (mut observations, unreachable) = split_answers(answers.await);
+    let observe = |postpones_vrrp_move| {
+        fleet.observe(move |key: String, host| async move {
+            observation::observe(&host, &layouts[&key], run_config, postpones_vrrp_move).await
+        })
+    };
+    let (mut observations, mut unreachable) = split_answers(observe(false).await);
+    if observation::postpones_vrrp_move(&observations, run_config) {
+        (observations, unreachable) = split_answers(observe(true).await);
+    }
     peers::share_key(&mut observations, "");
     (observations, unreachable)
 }

@@ -9,7 +9,9 @@ use host::messages::{self, FactsRequest, file};
 use host::{File, Host, HostError};
 use planner::health::Finding;
 use planner::host::{MachineId, Owner};
-use planner::load_balancer::{Backend, Facts, FileState, Keepalived, Process, Reason, Running};
+use planner::load_balancer::{
+    Backend, Facts, FileState, Keepalived, Process, Reason, Running, vrrp_interface,
+};
 use sha256::Sha256;
 
 use super::applied::Applied;
@@ -42,6 +44,8 @@ pub struct HostObservation {
     holds: bool,
     /// The link-layer addresses of the host.
     pub(super) links: Vec<String>,
+    /// The IP addresses of the host.
+    pub(super) addresses: Vec<messages::Address>,
     pub(super) edited: Vec<String>,
     /// The settings with which the monitor talks to the other nodes.
     pub(super) peers: Option<Peers>,
@@ -133,7 +137,17 @@ impl HostObservation {
     }
 }
 
-/// Observes one host.
+/// Returns true if VRRP must stay on the network of the virtual IP for now, where earlier provider versions ran it. A node that
+/// cannot be updated would not hear the others afterwards, and would take the virtual IP.
+pub(super) fn postpones_vrrp_move(
+    observations: &BTreeMap<String, HostObservation>,
+    run_config: &RunConfig,
+) -> bool {
+    observations.values().any(|node| node.facts.moves_vrrp)
+        && !run_config.desired.nodes.keys().all(|key| observations.contains_key(key.as_str()))
+}
+
+/// Observes one host. `postpones_vrrp_move` is the result of the function of that name.
 ///
 /// # Errors
 /// Fails if the host did not answer every request. The host then counts as unobserved.
@@ -141,6 +155,7 @@ pub(super) async fn observe(
     host: &Host,
     layout: &HostLayout,
     run_config: &RunConfig,
+    postpones_vrrp_move: bool,
 ) -> Result<HostObservation, HostError> {
     let files = layout.files();
     let name = record_name(&run_config.own.claim);
@@ -155,17 +170,17 @@ pub(super) async fn observe(
     let (desired, versions) = (&run_config.desired, versions(&facts));
     let here = layout.with_selinux(facts.selinux == "enforcing");
     let agent = run_config.hosts.agent_digest(&facts.architecture).map_err(incomplete)?;
-    let Some(mut wanted) = here.wanted(desired, &facts.addresses, versions, agent) else {
+    let second =
+        if postpones_vrrp_move { None } else { layout.second_interface(desired, &facts.addresses) };
+    let moves_vrrp = second.is_some() && {
+        let config = host.read(&files.vrrp(), 0).await?.content;
+        vrrp_interface(&String::from_utf8_lossy(&config)).is_some_and(|found| Some(found) != second)
+    };
+    let Some(mut wanted) = here.wanted(desired, &facts.addresses, second, versions, agent) else {
         let reason = "the settings cannot be written into a systemd unit file";
         return Err(incomplete(reason.to_owned()));
     };
-    let ca = match &wanted.ca {
-        Some(file) => {
-            let files = vec![file.path.clone().into()];
-            host.facts(FactsRequest { files, ..FactsRequest::default() }).await?.files.clone()
-        }
-        None => Vec::new(),
-    };
+    let ca = ca_file(host, &wanted).await?;
     let all: BTreeMap<String, &messages::File> = facts
         .files
         .iter()
@@ -218,6 +233,7 @@ pub(super) async fn observe(
             max_open_files: facts.open_files,
             has_network: desired.virtual_ip.is_none()
                 || wanted.vrrp.is_some() && has(layout.placement.address),
+            moves_vrrp,
             on_disk: on_disk(&wanted, &host_facts, &edited),
             good: file_state(&good, &host_facts.files),
             proxy,
@@ -238,8 +254,16 @@ pub(super) async fn observe(
         has_hook: host_facts.unit(&layout.hook_unit()) != State::Absent,
         status,
         links: facts.links.clone(),
+        addresses: facts.addresses.clone(),
         host_key: host.key().map(str::to_owned),
     })
+}
+
+/// Returns the facts about the file with the CA bundle, if the health checks need one.
+async fn ca_file(host: &Host, wanted: &Wanted) -> Result<Option<messages::File>, HostError> {
+    let Some(file) = &wanted.ca else { return Ok(None) };
+    let files = vec![file.path.clone().into()];
+    Ok(host.facts(FactsRequest { files, ..FactsRequest::default() }).await?.files.first().cloned())
 }
 
 /// Queries the running proxy for its state and status.

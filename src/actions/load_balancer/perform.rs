@@ -16,8 +16,8 @@ use super::backends::{add_backends, drain_backends, drop_backends, ready_backend
 use super::conflicts::{ADDRESS_PROBE_TIME, LISTEN_TIME};
 use super::layout::HostLayout;
 use super::observation::HostObservation;
-use super::peers;
 use super::start::{act, clean_up, install, replace, service, stop};
+use super::{apparmor, peers};
 use crate::actions::{
     Act, former_key, record_name, remove_own_files, remove_service, run_service, write_record,
 };
@@ -306,7 +306,12 @@ async fn check(
         return Ok(());
     }
     let printed = String::from_utf8_lossy(&reply.stderr);
-    let printed: String = printed.trim().chars().take(2000).collect();
+    let mut printed: String = printed.trim().chars().take(2000).collect();
+    if program == Program::Haproxy
+        && let Some(advice) = apparmor::advice(host, it.layout.files(), &printed).await
+    {
+        printed = format!("{printed}\n\n{advice}");
+    }
     let name = program.as_str_name().to_lowercase();
     Err(it.failed(
         &format!("validate the new {name} configuration (the active one is unchanged)"),

@@ -6,7 +6,7 @@ use host::Target;
 use planner::Kind;
 use planner::artifacts::Project;
 use planner::control_plane::{Observed, Refusal, postponed, warnings};
-use tfplugin::api::{Context, Planning};
+use tfplugin::api::{Context, Object, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
@@ -25,11 +25,13 @@ use crate::actions::control_plane::{
 use crate::actions::layer::Layer;
 use crate::engine::{Fleet, Stopped};
 use crate::provider::{Client, Unresolved};
+use crate::resources::unfinished::remove_dependents;
 use crate::shared::certificates::certificate_spec;
 use crate::shared::fleet::{HostSet, RunInputs, combined_warning};
 use crate::shared::health::Refreshed;
 use crate::shared::host_resource::CommonPrivate;
 use crate::shared::host_resource::instances::replaces_etcd_machine;
+use crate::shared::host_resource::unfinished::Parent;
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, differs_only_in_transport, known,
     stopped_by_unreachable_hosts, unknown, with_recorded,
@@ -303,6 +305,18 @@ impl HostResource for ControlPlane {
     fn existing_host(stopped: &Stopped) -> Option<&str> {
         let Refusal::Foreign { name, .. } = stopped.refusal()? else { return None };
         Some(name.as_str())
+    }
+
+    async fn before_destroy(
+        client: &Client,
+        object: &Object<OnHosts<Self>>,
+        context: &Context,
+    ) -> Diagnostics {
+        let servers = object.state.api_servers.or_default().into_iter();
+        let servers = servers.map(|(name, address)| (name, address.or_default())).collect();
+        let identities = [Parent::Id(object.state.id.or_default()), Parent::ApiServers(servers)];
+        let lost = object.state.lost_hosts.or_default();
+        remove_dependents(client, object, &identities, &lost, context).await
     }
 
     fn destroy_warnings(state: &ControlPlaneModel, observed: Option<&Observed>) -> Diagnostics {

@@ -6,7 +6,7 @@ use host::Target;
 use planner::Kind;
 use planner::artifacts::Project;
 use planner::etcd::{ClusterId, Observed, Refusal, Settings, warnings};
-use tfplugin::api::{Context, Planning};
+use tfplugin::api::{Context, Object, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
@@ -24,11 +24,13 @@ use crate::actions::etcd::{
 use crate::actions::layer::Layer;
 use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
 use crate::provider::{Client, Unresolved};
+use crate::resources::unfinished::remove_dependents;
 use crate::shared::certificates::certificate_spec;
 use crate::shared::etcd_access;
 use crate::shared::fleet::{HostSet, RunInputs, combined_warning};
 use crate::shared::health::Refreshed;
 use crate::shared::host_resource::CommonPrivate;
+use crate::shared::host_resource::unfinished::Parent;
 use crate::shared::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, differs_only_in_transport, known,
     stopped_by_unreachable_hosts, unknown, with_recorded,
@@ -329,6 +331,16 @@ impl HostResource for EtcdCluster {
         let refusal = stopped.refusal().or_else(|| restore::cluster_refusal(stopped));
         let Refusal::Foreign { name, .. } = refusal? else { return None };
         Some(name.as_str())
+    }
+
+    async fn before_destroy(
+        client: &Client,
+        object: &Object<OnHosts<Self>>,
+        context: &Context,
+    ) -> Diagnostics {
+        let identities = [Parent::Id(object.state.id.or_default())];
+        let lost = object.state.lost_hosts.or_default();
+        remove_dependents(client, object, &identities, &lost, context).await
     }
 
     fn destroy_warnings(state: &EtcdClusterModel, observed: Option<&Observed>) -> Diagnostics {

@@ -362,7 +362,7 @@ fn step_plan(
 
 /// Returns the fleet of a control plane's hosts, as recorded on the etcd hosts. Returns `None` if the provider configuration cannot
 /// resolve one of them. Hosts that cannot be used are reported to `failures`.
-pub(super) fn consumer_fleet(
+pub(crate) fn consumer_fleet(
     consumer: &Consumer,
     client: &Client,
     failures: &Failures,

@@ -32,7 +32,6 @@ use crate::shared::host_resource::{
     join, known,
 };
 use crate::shared::hosts::{HostConfig, check_connections};
-use crate::shared::import::ImportTarget;
 use crate::shared::network::check_network;
 
 type RunResult = ResultOf<LoadBalancer>;
@@ -262,10 +261,7 @@ impl HostResource for LoadBalancer {
         Some(name.as_str())
     }
 
-    fn state_from_record(
-        record: &Record,
-        _: &ImportTarget,
-    ) -> Result<LoadBalancerModel, Diagnostics> {
+    fn state_from_record(record: &Record) -> Result<LoadBalancerModel, Diagnostics> {
         imported::restored(record)
     }
 }

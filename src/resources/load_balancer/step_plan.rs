@@ -134,6 +134,7 @@ fn fresh(machine: MachineId) -> Facts {
         versions: Versions::default(),
         max_open_files: u64::MAX,
         has_network: true,
+        moves_vrrp: false,
         on_disk: FileState::Nothing,
         good: FileState::Nothing,
         proxy: Process::Absent,

@@ -12,13 +12,15 @@ use tfplugin::api::{
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::value::Value;
 
+use super::destroy::{REMAINS_IN_STATE, destroy};
 use super::forecast::{self, has_drift, needs_no_run};
 use super::instances::{lost_hosts, new_machines};
 use super::private::{approved, forget_refresh, repair_steps};
 use super::refresh::{
     check_after_apply, display_name, has_failed_process, refresh, update_inventory,
 };
-use super::{HostResource, InputsOf, Job, ResultOf, approve_for_all_hosts, is_edited, protects};
+use super::{HostResource, InputsOf, Job, ResultOf, is_edited, protects};
+use super::{records, unfinished};
 use crate::actions::health::Repairs;
 use crate::actions::layer::Layer;
 use crate::actions::{former_key, random_id};
@@ -114,7 +116,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
         };
         if let Some(stopped) = &run_result.stopped {
             let saved = alternative::<R>(stopped, &wanted.planned)
-                .unwrap_or_else(|| leftovers::<R>(&run_result));
+                .unwrap_or_else(|| leftovers::<R>(client, &run_result));
             let error = explain(&summary, stopped, &run_result.unusable, &saved);
             // The warnings would name the same hosts again, as if they had a part of the resource.
             let is_repeated = is_untouched::<R>(&run_result) && !run_result.unusable.is_empty();
@@ -187,11 +189,13 @@ impl<R: HostResource> Resource for OnHosts<R> {
             Some(Stopped::NoEffect { .. } | Stopped::TimedOut { .. }) => true,
             Some(_) => false,
         };
-        let health = if needs_check {
+        let mut health = if needs_check {
             check_after_apply::<R>(client, &state, &private, &id).await
         } else {
             Health::default()
         };
+        // A host with a full disk can be checked, but not changed. Its services fail the apply no more than those of a dead host.
+        health.problems.retain(|problem| !run_result.unusable.contains_key(&problem.host));
         let summary = format!("The update of the {} did not complete", R::DISPLAY_NAME);
         let (mut diags, unusable) = (run_result.warnings, &run_result.unusable);
         if run_result.stopped.is_none() {
@@ -231,33 +235,15 @@ impl<R: HostResource> Resource for OnHosts<R> {
         object: Object<Self>,
         context: &Context,
     ) -> Deleted<Self> {
-        let Object { mut state, private, .. } = object;
-        let remains = |state, private, diags| Deleted::Remains(Applied { state, private, diags });
-        let id = R::id(&mut state).or_default();
-        let inputs = match R::resolve(client, &state, None, &private, &id) {
-            Ok(inputs) => inputs,
-            Err(unresolved) => return remains(state, private, unresolved.into_error().into()),
+        let warnings = if protects::<R>(&object.state).has_errors() {
+            Diagnostics::new()
+        } else {
+            Box::pin(R::before_destroy(client, &object, context)).await
         };
-        let approved = approve_for_all_hosts::<R>(&[R::REMOVAL_KIND], Some(&state));
-        let run = Run { lock: cluster_lock::<R>(client, &inputs), ..run(context, approved) };
-        let run_result =
-            run_locked::<R>(client, inputs, Some(&state), None, &BTreeSet::new(), &run).await;
-        if let Some(stopped) = &run_result.stopped {
-            let summary = format!("The {} was not destroyed", R::DISPLAY_NAME);
-            let diag = explain(
-                &summary,
-                stopped,
-                &run_result.unusable,
-                "The resource remains in the state, so you can destroy it again.",
-            );
-            return remains(state, private, diag.into());
-        }
-        if let Some(inventory) = &client.inventory {
-            inventory.forget(R::NAME, &id);
-        }
-        let mut diags = skipped(&display_name::<R>(&state), &run_result.unusable);
-        diags.extend(R::destroy_warnings(&state, run_result.observed.as_ref()));
-        Deleted::Gone(diags)
+        let mut deleted = destroy::<R>(client, object, REMAINS_IN_STATE, context).await;
+        let (Deleted::Gone(diags) | Deleted::Remains(Applied { diags, .. })) = &mut deleted;
+        diags.extend(warnings);
+        deleted
     }
 
     fn identify(
@@ -277,10 +263,11 @@ impl<R: HostResource> Resource for OnHosts<R> {
     ) -> Result<Imported<Self>, Diagnostics> {
         let import_target = R::import_target(key)?;
         let record = import_target.record(R::KIND, &R::record_name(&import_target), client).await?;
-        let state = R::state_from_record(&record, &import_target)?;
+        let state = R::state_from_record(&record)?;
         let (private, identity) = (R::Private::default(), Some(import_target.identity()));
         let object = Object { state, private, identity };
-        Ok(Imported { object, diags: Diagnostics::new() })
+        let diags = records::compare_with_others::<R>(client, &object, &record).await;
+        Ok(Imported { object, diags })
     }
 }
 
@@ -314,7 +301,7 @@ async fn apply_plan<R: HostResource>(
     Ok(run_locked::<R>(client, inputs, None, repairs, &awaited, &run).await)
 }
 
-fn cluster_lock<R: HostResource>(
+pub(super) fn cluster_lock<R: HostResource>(
     client: &Client,
     inputs: &InputsOf<R>,
 ) -> Option<Arc<ClusterLock>> {
@@ -322,7 +309,7 @@ fn cluster_lock<R: HostResource>(
 }
 
 /// Locks the hosts and performs one run. The frozen and disabled services of `repairs` are repaired first.
-async fn run_locked<R: HostResource>(
+pub(super) async fn run_locked<R: HostResource>(
     client: &Client,
     inputs: InputsOf<R>,
     destroyed: Option<&R::Model>,
@@ -339,6 +326,7 @@ async fn run_locked<R: HostResource>(
             return ResultOf::<R>::nothing(id, stopped);
         }
     };
+    let noted = unfinished::note(client, R::owner(&run_config), &fleet, &locations);
     if let Some(layer) = repairs {
         let mut repairs = Repairs::new(&mut fleet, &R::owner(&run_config).claim, layer.units());
         // The planner of the resource may still repair the service, for example by rewriting its unit.
@@ -351,6 +339,11 @@ async fn run_locked<R: HostResource>(
     let (shown, unusable) = (fleet.host_keys(), fleet.failures().all());
     fleet.release().await;
     run.release_lock().await;
+    if done.as_ref().is_ok_and(|run_result| run_result.stopped.is_none())
+        && let (Some(inventory), Some(create)) = (&client.inventory, noted)
+    {
+        inventory.forget_create(&create);
+    }
     match done {
         Ok(run_result) => RunResult { locations, shown, unusable, ..run_result },
         Err(stopped) => RunResult { unusable, ..ResultOf::<R>::nothing(id, stopped) },
@@ -375,13 +368,13 @@ fn is_untouched<R: HostResource>(run_result: &ResultOf<R>) -> bool {
 }
 
 /// Tells the user what a create that stopped early has left on the hosts.
-fn leftovers<R: HostResource>(run_result: &ResultOf<R>) -> String {
+fn leftovers<R: HostResource>(client: &Client, run_result: &ResultOf<R>) -> String {
     if is_untouched::<R>(run_result) {
         return "This apply has not set up anything on the hosts.".to_owned();
     }
     format!(
-        "The resource is not in the Terraform state. Its progress is recorded on the hosts, and the next apply continues from there. To abandon it instead, stop and remove {}.",
-        R::CREATE_LEFTOVERS
+        "The resource is not in the Terraform state. Its progress is recorded on the hosts, and the next apply continues from there. {}",
+        unfinished::how_to_abandon::<R>(client, &run_result.id)
     )
 }
 

@@ -3,7 +3,7 @@
 //! Only a change from one ID to another, or to an unknown one, announces a replacement. Setting or removing the ID at the same
 //! address does not. The change never decides what is rebuilt: the planners decide that from their observations.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use planner::name::Name;
 use tfplugin::model::Model as _;
@@ -172,6 +172,26 @@ pub(crate) fn record_instance(host: &mut Value<HostModel>, planned: &Value<HostM
     {
         host.instance_id.clone_from(&planned.instance_id);
     }
+}
+
+/// Returns the keys of the planned hosts that may be a different machine than in `prior`: their address, host key or `instance_id`
+/// changed, the host is not known yet, or the key is new and an interrupted run may have used it. The earlier machine may have to be
+/// removed.
+pub(crate) fn possibly_replaced_hosts<R: HostResource>(
+    prior: Option<&R::Model>,
+    planned: &R::Model,
+) -> BTreeSet<String> {
+    let Some(prior) = prior else { return BTreeSet::new() };
+    let before: BTreeMap<_, _> = R::hosts(prior).map(|it| (it.key, it.host)).collect();
+    let is_other = |config: &HostConfig<'_>| {
+        let was = before.get(config.key).and_then(|it| it.known());
+        was.zip(config.host.known()).is_none_or(|(was, is)| {
+            was.address != is.address || (was.host_key != is.host_key && !is.host_key.is_null())
+        })
+    };
+    let mut keys = new_machines::<R>(Some(prior), planned);
+    keys.extend(R::hosts(planned).filter(is_other).map(|it| it.key.to_owned()));
+    keys
 }
 
 #[cfg(test)]

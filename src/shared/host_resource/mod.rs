@@ -1,12 +1,15 @@
 //! The lifecycle that all resources deployed on hosts share. A resource type supplies its own parts by implementing [`HostResource`].
 
 mod crud;
+mod destroy;
 mod diagnostics;
 pub(crate) mod forecast;
 pub(crate) mod instances;
 mod private;
+pub(crate) mod records;
 mod refresh;
 mod tolerance;
+pub(crate) mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -16,7 +19,7 @@ use host::Target;
 use planner::Kind;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tfplugin::api::{Context, ImportKey, Planning};
+use tfplugin::api::{Context, ImportKey, Object, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model::Model;
 use tfplugin::path::Path;
@@ -30,6 +33,7 @@ pub(crate) use self::diagnostics::{
     check_create_timeout, known, protects, uncleaned_host_warnings, unknown,
 };
 use self::instances::new_machines;
+pub(crate) use self::instances::possibly_replaced_hosts;
 pub(crate) use self::private::CommonPrivate;
 pub(crate) use self::tolerance::Tolerance;
 use super::fleet::{RunInputs, RunResult};
@@ -53,7 +57,7 @@ use crate::provider::{Client, Unresolved};
 /// - Refresh: `resolve`, then `observe` alongside the health check of `health_layer`. The hosts are not locked.
 /// - Create and update: `with_secrets`, `resolve`, `approve_always`, `converge`, `update_state`, `fill_computed`, `private_state`. If an
 ///   update stops early, `update_hosts` takes the place of `update_state`. If a create stops early, no state is saved.
-/// - Destroy: `resolve`, `converge`, `destroy_warnings`.
+/// - Destroy: `before_destroy`, `resolve`, `converge`, `destroy_warnings`.
 /// - Import: `import_target`, `record_name`, `state_from_record`.
 pub(crate) trait HostResource: Send + Sync + Sized + 'static {
     /// The Terraform type name, such as `ha_etcd_cluster`.
@@ -64,7 +68,7 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
     const DISPLAY_NAME: &'static str;
     /// The name of the map attribute that lists the hosts, such as `members`.
     const HOSTS_ATTRIBUTE: &'static str = "nodes";
-    /// The units and files that a failed create leaves on the hosts. Completes the sentence "To abandon it instead, stop and remove …".
+    /// The units and files that a failed create leaves on the hosts. Completes the sentence "Stop and remove …".
     const CREATE_LEFTOVERS: &'static str;
     /// The sentence that tells the user which progress the Terraform state holds after a failed update.
     const PARTIAL_STATE_HINT: &'static str = "The changes made so far are saved in the state.";
@@ -221,6 +225,14 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
     /// Returns the key of the host that already holds a resource of this name, if that is why a create was refused. The error then
     /// suggests an import from that host.
     fn existing_host(stopped: &Stopped) -> Option<&str>;
+    /// Removes the unfinished creates that depend on the resource, which Terraform does not know. Returns only warnings.
+    fn before_destroy(
+        _client: &Client,
+        _object: &Object<OnHosts<Self>>,
+        _context: &Context,
+    ) -> impl Future<Output = Diagnostics> + Send {
+        std::future::ready(Diagnostics::new())
+    }
     /// Returns warnings about anything that a successful destroy left behind, such as files on unreachable hosts.
     fn destroy_warnings(_state: &Self::Model, _observed: Option<&Self::Observed>) -> Diagnostics {
         Diagnostics::new()
@@ -241,11 +253,10 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
     ///
     /// # Errors
     /// Fails if the record does not hold a valid configuration with at least one host.
-    fn state_from_record(
-        record: &Record,
-        import_target: &ImportTarget,
-    ) -> Result<Self::Model, Diagnostics> {
-        let record = Record { name: import_target.name().to_owned(), ..record.clone() };
+    fn state_from_record(record: &Record) -> Result<Self::Model, Diagnostics> {
+        // The record of a backup is named `<cluster>_<name>`.
+        let name = record.name.rsplit('_').next().unwrap_or_default().to_owned();
+        let record = Record { name, ..record.clone() };
         let has_hosts = |it: &Self::Model| Self::hosts(it).next().is_some();
         let mut state = recorded_config::restored(
             &record,
@@ -335,26 +346,6 @@ pub(crate) struct PlannedSteps<Step, Refusal, Observed = ()> {
     pub(crate) refusal: Option<Refusal>,
     /// The assumed state of the hosts before the first step.
     pub(crate) observed: Observed,
-}
-
-/// Returns the keys of the planned hosts that may be a different machine than in `prior`: their address, host key or `instance_id`
-/// changed, the host is not known yet, or the key is new and an interrupted run may have used it. The earlier machine may have to be
-/// removed.
-pub(crate) fn possibly_replaced_hosts<R: HostResource>(
-    prior: Option<&R::Model>,
-    planned: &R::Model,
-) -> BTreeSet<String> {
-    let Some(prior) = prior else { return BTreeSet::new() };
-    let before: BTreeMap<_, _> = R::hosts(prior).map(|it| (it.key, it.host)).collect();
-    let is_other = |config: &HostConfig<'_>| {
-        let was = before.get(config.key).and_then(|it| it.known());
-        was.zip(config.host.known()).is_none_or(|(was, is)| {
-            was.address != is.address || (was.host_key != is.host_key && !is.host_key.is_null())
-        })
-    };
-    let mut keys = new_machines::<R>(Some(prior), planned);
-    keys.extend(R::hosts(planned).filter(is_other).map(|it| it.key.to_owned()));
-    keys
 }
 
 /// Implements [`HostResource::stopped_by_unreachable_hosts`]. `is_about_missing_host` recognises the refusals that an unreachable host causes. `is_blank`

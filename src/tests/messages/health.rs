@@ -47,6 +47,7 @@ pub(super) fn all() -> Vec<String> {
         ("etcd", Fault::Lags),
         ("containerd", Fault::NoRunc),
         ("keepalived", Fault::SharedAddress(address)),
+        ("keepalived", Fault::ForeignHolder(vec![s("52:54:00:12:34:56")])),
         ("keepalived", Fault::UnheldAddress(address)),
         ("keepalived", Fault::VrrpFault),
         ("etcd", Fault::QuotaNearlyFull(89)),
@@ -72,6 +73,8 @@ pub(super) fn all() -> Vec<String> {
     let looping = Health { problems: vec![problems[1].clone()], ..Health::default() };
     let advisories = vec![
         Advisory::Clock(s("c"), Offset(-7_200_000_000)),
+        Advisory::FullDisk(s("c")),
+        Advisory::ReadOnlyDisk(s("c")),
         Advisory::LocalClock(Offset(400_000_000_000)),
     ];
     let health = Health { problems, advisories, expiries: expiries(), ..Health::default() };

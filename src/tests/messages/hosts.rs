@@ -37,8 +37,12 @@ use crate::resources::load_balancer_status::LoadBalancerStatus;
 use crate::shared::explain::explain;
 use crate::shared::fleet::{ResolvedHost, combined_warning, untested_connection_warning};
 use crate::shared::host::{HostModel, target};
+use crate::shared::host_key_pins::HostKeyPins;
+use crate::shared::host_resource::records::other_records_warning;
+use crate::shared::host_resource::unfinished::Leftover;
 use crate::shared::host_resource::{HostResource, OnHosts};
-use crate::shared::import::{ImportTarget, no_list_of_nodes, unrecorded};
+use crate::shared::import::{no_list_of_nodes, unrecorded};
+use crate::shared::inventory::UnfinishedCreate;
 use crate::shared::network;
 use crate::shared::unusable_hosts::skipped;
 use crate::tests::fake_engine::Terraform;
@@ -283,9 +287,21 @@ pub(super) fn records() -> Vec<String> {
         applied: serde_json::Map::new(),
         consumers: BTreeSet::new(),
     };
-    let id = ImportKey::Id(s("prod@10.0.0.11"));
-    let import_target = ImportTarget::new(EtcdCluster::NAME, id).unwrap();
-    found.extend(EtcdCluster::state_from_record(&record, &import_target).err().unwrap());
+    found.extend(EtcdCluster::state_from_record(&record).err().unwrap());
+    found.push(other_records_warning(&[&s("b"), &s("c")]));
+    let leftover = Leftover {
+        create: UnfinishedCreate { record, host_keys: HostKeyPins::default() },
+        title: s("etcd cluster \"prod\""),
+        hosts: vec![s("a (10.0.0.11)")],
+        is_complete: false,
+        parents: Vec::new(),
+    };
+    found.push(leftover.removed());
+    found.push(
+        leftover
+            .remains("To abandon it, run `terraform-provider-ha abandon 6f1c` on this machine."),
+    );
+    found.push(leftover.missing_from_state());
     let at = Path::root("members").key("etcd-1");
     let host = HostModel { address: "10.0.0.11".into(), ..HostModel::default() };
     let transport = target(&host, "etcd-1", &at, &client_with_unreachable(&[]), None).unwrap();

@@ -69,6 +69,15 @@ impl Workspace {
         }
     }
 
+    /// Switches to the provider `ha` and the agents in these directories. `init` must run next.
+    pub fn use_provider(&mut self, directory: &Path, agents: PathBuf) {
+        self.install("ha", &directory.join("terraform-provider-ha"));
+        self.environment.push(("HA_AGENT_DIRECTORY".to_owned(), agents));
+        // Both record the provider that the last `init` has installed.
+        fs::remove_file(self.path(".terraform.lock.hcl")).unwrap();
+        fs::remove_dir_all(self.path(".terraform")).unwrap();
+    }
+
     /// Configures only `probe_thing.a`, whose object file is `a.json`.
     pub fn thing(&self, arguments: &str) {
         self.config(&thing("a", arguments));
@@ -99,10 +108,15 @@ impl Workspace {
 
     /// Runs the provider's command `status` for the resources of this workspace.
     pub fn status(&self) -> Run {
+        self.subcommand(&["status"])
+    }
+
+    /// Runs a command of the provider for the resources of this workspace.
+    pub fn subcommand(&self, arguments: &[&str]) -> Run {
         let mut command = Command::new(paths::built().join("terraform-provider-ha"));
-        command.arg("status").env("XDG_STATE_HOME", self.path("state-home"));
+        command.args(arguments).env("XDG_STATE_HOME", self.path("state-home"));
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
-        Run::new("status", &command.output().unwrap())
+        Run::new(arguments[0], &command.output().unwrap())
     }
 
     /// Reads an object from its file, bypassing the provider.

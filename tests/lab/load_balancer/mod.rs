@@ -12,4 +12,6 @@ pub(crate) mod moves;
 mod nginx;
 mod partial_faults;
 mod refusals;
+mod removed_node;
+mod second_network;
 mod servers;

@@ -15,13 +15,14 @@ pub(crate) mod webhook;
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{env, fs, thread};
 
 use harness::engine::Engine;
 use harness::lab::Lab;
 use harness::lab::control_plane::VERSION;
 use harness::lab::endpoint::EndpointEnv;
+pub(crate) use harness::lab::hold;
 pub(crate) use harness::lab::nodes::{IMAGE, archives, images, pool, try_kubectl};
 use harness::processes::until_within;
 use harness::published::Published;
@@ -166,12 +167,5 @@ impl Drop for NodesEnv<'_> {
             eprintln!("{}", self.try_kubectl("events -A --types=Warning").unwrap_or_else(|it| it));
             hold();
         }
-    }
-}
-
-/// Keeps the hosts of a failed test for inspection, until the file named by `LAB_HOLD` is removed.
-pub(crate) fn hold() {
-    while env::var_os("LAB_HOLD").is_some_and(|it| fs::metadata(it).is_ok()) {
-        thread::sleep(Duration::from_secs(1));
     }
 }

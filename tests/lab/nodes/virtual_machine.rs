@@ -28,9 +28,9 @@ fn survives_reboot_with_default_settings() {
     on.control_plane.offer_of("node", VERSION);
     let mut machine = VirtualMachine::start(on.lab(), &image);
 
-    let digest = run("sha256sum", &[&image.pod_images]).unwrap();
+    let digest = run("sha256sum", &[&image.archive]).unwrap();
     let pool = json!({
-        "image_archives": { &image.pod_images: digest[..64] },
+        "image_archives": { &image.archive: digest[..64] },
         "timeouts": { "create": "30m", "read": "5m" },
     });
     let mut env = NodesEnv { on: &on, example: example(&on, DIRECTORY, &[("a", 0)]), pool };

@@ -1,5 +1,6 @@
 //! Tests of the SSH transport against real hosts.
 
+mod algorithms;
 mod bastions;
 mod known_hosts;
 mod login;

@@ -4,6 +4,8 @@
 //! JSON body and an HMAC. The HMAC of an answer also covers the question, which is random, so an old answer is worthless.
 //!
 //! The connection is replaced every second. A new firewall lets established connections pass, and would otherwise go unnoticed.
+//!
+//! A removed node that comes back still has the key, and is answered too. No node asks it in return, so it yields the virtual IP.
 #![expect(clippy::disallowed_methods, reason = "listens on a port")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,6 +44,9 @@ const MAX_ANSWER_BYTES: u32 = 16 << 20;
 
 /// The maximum number of connections from other nodes.
 const MAX_CONNECTIONS: usize = 512;
+
+/// The number of connections from which those of unknown addresses are refused, so that they cannot crowd out the nodes.
+const MAX_CONNECTIONS_FOR_STRANGERS: usize = 64;
 
 /// The addresses of the clients of each address and port of the load balancer.
 pub(super) type Clients = BTreeMap<SocketAddr, BTreeSet<SocketAddr>>;
@@ -120,10 +125,10 @@ impl Link {
         Ok(State { clients: self.known.clone(), ..state })
     }
 
-    async fn answer(&mut self, own: &watch::Receiver<State>) -> io::Result<()> {
+    async fn answer(&mut self, own: &watch::Receiver<State>, is_peer: bool) -> io::Result<()> {
         let question: Question = self.receive(MAX_QUESTION_BYTES, b"").await?;
         let mut state = own.borrow().clone();
-        state.clients.take_if(|it| digest(Some(it)) == question.known);
+        state.clients.take_if(|it| !is_peer || digest(Some(it)) == question.known);
         self.send(&state, &question.nonce).await
     }
 
@@ -173,14 +178,15 @@ pub(super) async fn serve(
     loop {
         let (stream, from) = listener.accept().await?;
         while links.try_join_next().is_some() {}
-        if peers.is_peer(from.ip())
-            && links.len() < MAX_CONNECTIONS
+        let is_peer = peers.is_peer(from.ip());
+        let limit = if is_peer { MAX_CONNECTIONS } else { MAX_CONNECTIONS_FOR_STRANGERS };
+        if links.len() < limit
             && let Ok(mut link) = Link::new(stream, peers, peers.own)
         {
             let (own, questions) = (own.clone(), Arc::clone(questions));
             links.spawn(async move {
-                while matches!(timeout(IDLE_LIMIT, link.answer(&own)).await, Ok(Ok(()))) {
-                    questions.fetch_add(1, Ordering::Relaxed);
+                while matches!(timeout(IDLE_LIMIT, link.answer(&own, is_peer)).await, Ok(Ok(()))) {
+                    questions.fetch_add(is_peer.into(), Ordering::Relaxed);
                 }
             });
         }
@@ -205,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_only_peers_with_key() {
+    async fn answers_only_nodes_with_key() {
         let peers = node().await;
         let clients = Clients::from([(peers.own, ["[::1]:1".parse().unwrap()].into())]);
         let state = State { holds: true, passes: 7, clients: Some(clients), ..State::default() };
@@ -221,10 +227,12 @@ mod tests {
             own.send_replace(idle.clone());
             assert_eq!(link.ask().await.unwrap(), idle);
             let other_key = Peers { key: "other".to_owned(), ..peers.clone() };
-            let other_address = Peers { own: "127.0.0.2:0".parse().unwrap(), ..peers.clone() };
-            for stranger in [other_key, other_address] {
-                Link::open(&stranger, peers.own).await.unwrap().ask().await.unwrap_err();
-            }
+            Link::open(&other_key, peers.own).await.unwrap().ask().await.unwrap_err();
+            // A removed node gets no clients, and its question does not count.
+            own.send_replace(state.clone());
+            let removed = Peers { own: "127.0.0.2:0".parse().unwrap(), ..peers.clone() };
+            let answer = Link::open(&removed, peers.own).await.unwrap().ask().await.unwrap();
+            assert_eq!(answer, State { clients: None, ..state.clone() });
         };
         tokio::select! {
             biased;

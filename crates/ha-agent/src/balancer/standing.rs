@@ -180,7 +180,7 @@ impl fmt::Display for Reason {
         f.write_str(match self {
             Self::LeftBehind => "another node reaches a backend, and this one does not",
             Self::Lossy => "the other nodes answer each other promptly, but this one late",
-            Self::Unreachable => "this node reaches another node, but none can connect to it",
+            Self::Unreachable => "this node reaches another node, but none connects to it: it is behind a firewall, or was removed",
             Self::CutOff => "this node has lost the other nodes and all backends at once",
         })
     }

@@ -61,7 +61,7 @@ impl System<'_> {
         unit: &str,
         ending: watch::Receiver<bool>,
     ) -> Result<(), AgentError> {
-        if !self.is_on("enforce")? {
+        if self.flag("enforce")? != Some(true) {
             return Ok(());
         }
         // Without the mutex, two agents could exchange the same directory, and the second would undo the first's move.
@@ -69,7 +69,8 @@ impl System<'_> {
         let binaries = binaries(root)?;
         let path = binaries.as_ref().map(|(path, _)| root.outside(path));
         let path = path.map(|it| it.to_string_lossy().into_owned());
-        let has_ports = self.is_on(&format!("booleans/{PORTS}"))?;
+        // A policy without this boolean, such as Debian's, has no limit that it could lift.
+        let has_ports = self.flag(&format!("booleans/{PORTS}"))? != Some(false);
         for command in commands(unit, path.as_deref(), has_ports) {
             self.run(&command).await?;
         }
@@ -83,10 +84,10 @@ impl System<'_> {
         }
     }
 
-    /// Returns true if the SELinux flag in `file` is 1. The file is missing if the kernel has no SELinux or the policy has no such
-    /// boolean.
-    fn is_on(self, file: &str) -> Result<bool, AgentError> {
-        Ok(system::optional(&format!("{}/{file}", self.kernel))?.trim().starts_with('1'))
+    /// Reads the SELinux flag in `file`. Returns `None` if the kernel has no SELinux, or the policy has no such boolean.
+    fn flag(self, file: &str) -> Result<Option<bool>, AgentError> {
+        let text = system::optional(&format!("{}/{file}", self.kernel))?;
+        Ok(text.trim().chars().next().map(|digit| digit == '1'))
     }
 
     async fn run(self, command: &[&str]) -> Result<(), AgentError> {

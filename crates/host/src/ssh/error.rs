@@ -112,6 +112,10 @@ pub(super) enum SshError {
          restart its sshd: that adds an Ed25519 and an ECDSA key"
     )]
     HostKeyKind { theirs: String },
+    #[error(
+        "the provider supports none of the host's `{setting}` (it offers: {theirs}). Add {suggestion} to that setting of its sshd"
+    )]
+    Algorithm { setting: &'static str, suggestion: &'static str, theirs: String },
     #[error("the host closed the connection during login{}", printed(text))]
     Closed { text: String },
     #[error(

@@ -139,6 +139,7 @@ fn on_the_host() -> Vec<SshError> {
         E::Sudo { status: Status::Exit(1), text: s("sudo: a password is required") },
         E::SudoTerminal { user: s("ops") },
         E::SudoPassword,
+        super::protocol::no_common_algorithm(&russh::AlgorithmKind::Cipher, &[s("aes256-cbc")]),
         E::Machine { machine: s("riscv64") },
         E::Install { what: "the binary cannot be written", text: text() },
         E::InstallSlow { limit, text: text() },

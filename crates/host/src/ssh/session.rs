@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use formats::text::decode_lossy;
-use russh::AlgorithmKind;
 use russh::client::{DisconnectReason, Handle, Handler, connect_stream};
 use russh::keys::PublicKeyOrCertificate;
 use tokio::time::timeout;
@@ -301,8 +300,8 @@ impl Stop {
     fn into_error(self) -> SshError {
         match self {
             Self::HostKey(host_key_error) => host_key_error.into(),
-            Self::Ssh(russh::Error::NoCommonAlgo { kind: AlgorithmKind::Key, theirs, .. }) => {
-                SshError::HostKeyKind { theirs: printable(theirs.join(", ").as_bytes()) }
+            Self::Ssh(russh::Error::NoCommonAlgo { kind, theirs, .. }) => {
+                super::protocol::no_common_algorithm(&kind, &theirs)
             }
             Self::Ssh(error) => error.into(),
         }

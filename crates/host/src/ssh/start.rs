@@ -17,6 +17,7 @@ use super::error::SshError;
 use super::script::{self, Elevation, Word};
 use super::session::Session;
 use super::stdio::{ShellOutput, Stdio, Tail};
+use crate::error::{DISK_FULL, disk_trouble};
 use crate::hello::{Lines, Nonce};
 use crate::{Binaries, InstallDirectory};
 
@@ -184,7 +185,11 @@ impl Talk {
                 Event::Word(Word::Machine(machine)) => return Err(SshError::Machine { machine }),
                 Event::Word(Word::Failed(what)) => {
                     let _ = timeout(ERROR_OUTPUT_TIMEOUT, self.listen_on()).await;
-                    return Err(SshError::Install { what, text: self.text() });
+                    let text = self.text();
+                    // A read-only `/usr` is often intended, so the script's own advice fits that case better.
+                    let what =
+                        if disk_trouble(&text) == Some(DISK_FULL) { DISK_FULL } else { what };
+                    return Err(SshError::Install { what, text });
                 }
                 Event::Word(Word::Login | Word::Here) | Event::Asked | Event::Refused => (),
                 Event::End => {

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use formats::service::AGENT_STATE;
+
 use super::clocks::Offset;
 
 /// A piece of advice. Its `Display` states the problem.
@@ -11,6 +13,10 @@ pub enum Advisory {
     Clock(String, Offset),
     /// The clocks of the hosts differ from that of the provider by more than certificates tolerate.
     LocalClock(Offset),
+    /// The disk on which the agent of this host keeps its locks and records is full.
+    FullDisk(String),
+    /// That disk of this host is read-only.
+    ReadOnlyDisk(String),
     /// No member of the etcd cluster has the settings of a backup.
     NoBackup,
     /// The control plane has no `recovery_recipients`.
@@ -28,6 +34,8 @@ impl Advisory {
             Self::LocalClock(_) => {
                 Some("The clocks of the hosts differ from that of this machine".to_owned())
             }
+            Self::FullDisk(host) => Some(format!("The disk of {host} is full")),
+            Self::ReadOnlyDisk(host) => Some(format!("The disk of {host} is read-only")),
             Self::NoBackup | Self::NoRecoveryBundle => None,
         }
     }
@@ -40,6 +48,12 @@ impl Advisory {
             }
             Self::LocalClock(_) => {
                 "An apply can repair services, but issues no certificate. Run `timedatectl set-ntp true` on the machine whose time is wrong."
+            }
+            Self::FullDisk(_) => {
+                "An apply treats a host on which it cannot write as unreachable. Free space on that disk, or enlarge it."
+            }
+            Self::ReadOnlyDisk(_) => {
+                "An apply treats a host on which it cannot write as unreachable. Look for disk errors with `dmesg` there, and repair or replace the host."
             }
             Self::NoBackup => {
                 "Deleted or lost data cannot be restored. Set `backup` in the module, or add an `ha_etcd_backup`."
@@ -59,6 +73,10 @@ impl fmt::Display for Advisory {
             }
             Self::LocalClock(offset) => {
                 write!(f, "the clocks of the hosts are {offset} that of this machine")
+            }
+            Self::FullDisk(host) => write!(f, "{host}: the disk with {AGENT_STATE} is full"),
+            Self::ReadOnlyDisk(host) => {
+                write!(f, "{host}: the disk with {AGENT_STATE} is read-only")
             }
             Self::NoBackup => f.write_str("the cluster has no backup"),
             Self::NoRecoveryBundle => f.write_str("the keys have no recovery bundle"),

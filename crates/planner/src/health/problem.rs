@@ -78,6 +78,8 @@ pub enum Fault {
     NoRunc,
     /// Another node holds this virtual IP too.
     SharedAddress(IpAddr),
+    /// The machines with these MAC addresses answer for the virtual IP, and are none of the checked nodes.
+    ForeignHolder(Vec<String>),
     /// No node holds this virtual IP.
     UnheldAddress(IpAddr),
     /// keepalived is in its FAULT state.
@@ -201,6 +203,7 @@ impl Fault {
             Self::Lags => "lacks writes that another member has, and serves stale data",
             Self::NoRunc => "cannot start containers without runc",
             Self::SharedAddress(_) => "holds the virtual IP together with another node",
+            Self::ForeignHolder(_) => "competes with an unknown machine for the virtual IP",
             Self::UnheldAddress(_) => "does not take the virtual IP, and no node holds it",
             Self::VrrpFault => "cannot take over the virtual IP",
             Self::NearlyFull(_) => "is close to its limit of connections",
@@ -274,6 +277,9 @@ impl Fault {
             Self::SharedAddress(_) => {
                 "The nodes do not receive each other's VRRP advertisements. Allow VRRP (IP protocol 112) between their addresses; all but one then release the virtual IP.".to_owned()
             }
+            Self::ForeignHolder(_) => {
+                "If a host that was removed with `lost_hosts` has come back, switch it off and reinstall it. Otherwise take the address from that machine. `ip neighbour` on a node may show its own IP address next to its MAC address.".to_owned()
+            }
             Self::UnheldAddress(_) | Self::VrrpFault => {
                 format!("Check the network interface and the proxy on that host. `journalctl -u {service}` shows why keepalived waits.")
             }
@@ -317,6 +323,7 @@ impl Fault {
                 "its host does not reach Services, so webhooks would fail".to_owned()
             }
             Self::SharedAddress(address) | Self::UnheldAddress(address) => address.to_string(),
+            Self::ForeignHolder(links) => format!("MAC address {}", List(links)),
             Self::NearlyFull(load) => format!("{} of {}", load.clients, load.limit),
             Self::QuotaNearlyFull(percent) => format!("{percent} % used"),
             Self::DiskNearlyFull { path, percent } => format!("{percent} % used at {path}"),

@@ -76,4 +76,4 @@ pub use self::units::{
     Files, address_change, change_unit, keepalived, proxy_services, proxy_unit, proxy_units,
 };
 pub use self::versions::{Version, Versions};
-pub use self::vrrp::{fault, vrrp};
+pub use self::vrrp::{Interfaces, fault, vrrp, vrrp_interface};

@@ -30,6 +30,7 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
         .or_else(|| failed(observed))
         .or_else(|| prepare(desired, observed))
         .or_else(|| first_holder(desired, observed))
+        .or_else(|| stop_standbys(observed))
         .or_else(|| proxies(desired, observed))
         .or_else(|| former(desired, observed))
         .or_else(|| virtual_ip(desired, observed))
@@ -153,6 +154,17 @@ fn first_holder(desired: &Desired, observed: &Observed) -> PhaseResult {
     let (key, _) =
         observed.seen().find(|(_, it)| it.on_disk == FileState::Desired && is_proven(it))?;
     Some(Next::Act(Step::StartKeepalived { host: key.clone() }))
+}
+
+/// Leaves keepalived running only on the holder while VRRP moves to another network. Nodes on different networks would not hear each
+/// other, and each would take the virtual IP. [`virtual_ip`] starts the standbys again once the holder has moved.
+fn stop_standbys(observed: &Observed) -> PhaseResult {
+    let running = || observed.seen().filter(|(_, facts)| facts.runs_keepalived());
+    if running().count() < 2 || !observed.seen().any(|(_, facts)| facts.moves_vrrp) {
+        return None;
+    }
+    let (host, _) = running().min_by_key(|(_, facts)| (facts.holds, facts.serves()))?;
+    Some(Next::Act(Step::StopKeepalived { host: host.clone() }))
 }
 
 /// Returns true if the proxy runs with the spec and needs no restart.

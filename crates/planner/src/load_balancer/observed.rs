@@ -57,6 +57,7 @@ pub enum Node {
 
 /// The facts that a host reports about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Facts {
     /// The identity of the machine.
     pub machine: MachineId,
@@ -72,6 +73,8 @@ pub struct Facts {
     pub max_open_files: u64,
     /// True if the host has an interface for the virtual IP, or the spec has no virtual IP.
     pub has_network: bool,
+    /// True if the desired keepalived configuration runs VRRP on another network than the file on the host does.
+    pub moves_vrrp: bool,
     /// The combined state of all configuration and unit files.
     pub on_disk: FileState,
     /// The state of the saved copy of the last working configuration.

@@ -149,5 +149,6 @@ fn clean(facts: &mut Facts) {
         versions: facts.versions,
         max_open_files: facts.max_open_files,
         has_network: facts.has_network,
+        moves_vrrp: false,
     };
 }

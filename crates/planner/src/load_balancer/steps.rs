@@ -47,7 +47,7 @@ pub enum Step {
     StartKeepalived { host: Name },
     /// Reload keepalived's configuration.
     ReloadKeepalived { host: Name },
-    /// Stop keepalived, so that another node holds the virtual IP while the proxy restarts.
+    /// Stop keepalived, so that another node holds the virtual IP while the proxy restarts or VRRP moves.
     StopKeepalived { host: Name },
     /// Stop keepalived on a host that is leaving. Its key may already belong to another host.
     StopFormerKeepalived { host: Name },
@@ -210,7 +210,7 @@ impl fmt::Display for Step {
             }
             Self::StopKeepalived { host } => write!(
                 f,
-                "stop keepalived on {host}: another node must hold the virtual IP while the proxy restarts"
+                "stop keepalived on {host}: another node must hold the virtual IP while this one changes"
             ),
             Self::StopFormerKeepalived { host } => write!(
                 f,

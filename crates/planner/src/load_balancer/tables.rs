@@ -9,7 +9,7 @@
 //! - Proxy: `a` no service, `s` stopped, `S` starting, `x` stuck, `w` runs another configuration, `r` needs a restart to raise its
 //!   limit.
 //! - Other engine: `h` serves instead, `H` has left its files.
-//! - keepalived: `K` absent, `k` stopped, `i` outdated configuration, `^` holds the virtual IP.
+//! - keepalived: `K` absent, `k` stopped, `i` outdated configuration, `v` its file has VRRP on another network, `^` holds the virtual IP.
 //! - This run: `t` tried the configuration, `e` rolled it back.
 
 mod virtual_ip;
@@ -39,6 +39,7 @@ pub(super) fn fine(desired: &Desired, machine: &str) -> Facts {
         versions: Versions::default(),
         max_open_files: u64::MAX,
         has_network: true,
+        moves_vrrp: false,
         on_disk: FileState::Desired,
         good: FileState::Desired,
         proxy: Process::Running(Running { matches_spec: true, restart_reason: None, backends }),
@@ -61,6 +62,7 @@ fn facts(desired: &Desired, key: &str, marks: &str) -> Facts {
             'o' => it.owner = Owner::Ours { is_current: false },
             'f' => it.owner = Owner::Foreign("another".to_owned()),
             'N' => it.has_network = false,
+            'v' => it.moves_vrrp = true,
             'p' => it.has_programs = false,
             'c' => it.max_open_files = 9_100,
             'd' => it.on_disk = FileState::Other,

@@ -144,7 +144,7 @@ impl Files {
 
     /// Returns the proxy's runtime directory. Both engines use the same one, so that keepalived's liveness check stays valid when the
     /// engine changes.
-    pub(super) fn run(&self) -> &str {
+    pub fn run(&self) -> &str {
         self.run.as_str()
     }
 

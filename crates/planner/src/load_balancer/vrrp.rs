@@ -18,8 +18,37 @@ pub(super) fn bonus_file(desired: &Desired) -> String {
     format!("/run/keepalived-{}.bonus", desired.name)
 }
 
-/// Renders a node's keepalived configuration, or returns `None` if the spec has no virtual IP. `interface` is the interface on which the
-/// node holds the virtual IP.
+/// The network interfaces of a node that keepalived depends on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Interfaces {
+    /// The interface on which the node holds the virtual IP.
+    pub virtual_ip: Interface,
+    /// The interface that has the node's own address, if that is another one.
+    pub own: Option<Interface>,
+}
+
+impl Interfaces {
+    /// Renders the directives that make the node give up the virtual IP when one of the interfaces fails.
+    ///
+    /// VRRP uses the interface that has its source address, because a strict reverse path filter drops its packets on any other.
+    /// keepalived 2.2.7 does not start without an interface.
+    fn directives(&self) -> String {
+        let Self { virtual_ip, own } = self;
+        match own {
+            None => format!("interface {virtual_ip}"),
+            Some(own) => {
+                format!("interface {own}\n    track_interface {{\n        {virtual_ip}\n    }}")
+            }
+        }
+    }
+}
+
+/// Returns the interface that VRRP uses in this keepalived configuration.
+pub fn vrrp_interface(config: &str) -> Option<Interface> {
+    config.lines().find_map(|line| line.trim().strip_prefix("interface ")?.parse().ok())
+}
+
+/// Renders a node's keepalived configuration, or returns `None` if the spec has no virtual IP.
 ///
 /// The holder announces the address every few seconds. Two nodes that lose contact both hold the address, and afterwards the winner may
 /// never learn that there was a second holder. Without the announcements, clients would keep using the other node until their neighbour
@@ -34,7 +63,7 @@ pub(super) fn bonus_file(desired: &Desired) -> String {
 pub fn vrrp(
     desired: &Desired,
     key: &Name,
-    interface: &Interface,
+    interfaces: &Interfaces,
     versions: Versions,
     files: &Files,
 ) -> Option<String> {
@@ -42,6 +71,7 @@ pub fn vrrp(
         desired.virtual_ip.as_ref()?;
     let placement = desired.nodes.get(key)?;
     let name = &desired.name;
+    let interface = &interfaces.virtual_ip;
     let mut text = format!(
         "\
 {HEADER}global_defs {{
@@ -67,7 +97,7 @@ vrrp_script alive {{
 vrrp_instance {name} {{
     state BACKUP
     nopreempt
-    interface {interface}
+    {directives}
     virtual_router_id {router_id}
     priority {priority}
     advert_int {advertisement}
@@ -76,6 +106,7 @@ vrrp_instance {name} {{
     unicast_src_ip {own}
 {fault}    unicast_peer {{
 ",
+        directives = interfaces.directives(),
         probe = files.probe(),
         socket = files.alive(),
         tracker = versions.file_tracker(),
@@ -191,6 +222,22 @@ vrrp_instance api {
 }
 ";
 
+    fn eth0() -> Interfaces {
+        Interfaces { virtual_ip: "eth0".parse().unwrap(), own: None }
+    }
+
+    #[test]
+    fn advertises_on_network_of_own_address() {
+        let desired = Desired::new(with_virtual_ip()).unwrap();
+        let interfaces = Interfaces { own: "eth1".parse().ok(), ..eth0() };
+        let key = "lb2".parse().unwrap();
+        let found =
+            vrrp(&desired, &key, &interfaces, Versions::default(), &files(&desired)).unwrap();
+        let tracked = "interface eth1\n    track_interface {\n        eth0\n    }";
+        assert_eq!(found, WHOLE.replace("interface eth0", tracked));
+        assert_eq!(vrrp_interface(&found), interfaces.own);
+    }
+
     #[test]
     fn deprecates_virtual_ipv6_address() {
         let mut spec = with_virtual_ip();
@@ -199,7 +246,7 @@ vrrp_instance api {
         }
         spec.virtual_ip.as_mut().unwrap().address = "2001:db8::100/64".parse().unwrap();
         let desired = Desired::new(spec).unwrap();
-        let (key, interface) = ("lb1".parse().unwrap(), "eth0".parse().unwrap());
+        let (key, interface) = ("lb1".parse().unwrap(), eth0());
         let found =
             vrrp(&desired, &key, &interface, Versions::default(), &files(&desired)).unwrap();
         assert!(found.contains("\n        2001:db8::100/64 dev eth0 preferred_lft 0\n"), "{found}");
@@ -217,7 +264,7 @@ vrrp_instance api {
             })
             .into();
         let desired = Desired::new(spec).unwrap();
-        let (key, interface) = ("lb2".parse().unwrap(), "eth0".parse().unwrap());
+        let (key, interface) = ("lb2".parse().unwrap(), eth0());
         let found = vrrp(&desired, &key, &interface, Versions::default(), &files(&desired));
         let more = "    virtual_ipaddress_excluded {
         fd00::100/64 dev eth0 preferred_lft 0
@@ -230,7 +277,7 @@ vrrp_instance api {
 
     #[test]
     fn renders_readable_keepalived_file() {
-        let (key, interface) = ("lb2".parse().unwrap(), "eth0".parse().unwrap());
+        let (key, interface) = ("lb2".parse().unwrap(), eth0());
         let desired = Desired::new(with_virtual_ip()).unwrap();
         let found = vrrp(&desired, &key, &interface, Versions::default(), &files(&desired));
         assert_eq!(found.as_deref(), Some(WHOLE));

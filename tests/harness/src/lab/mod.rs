@@ -89,6 +89,11 @@ impl Lab {
         Self::with_layer_of("lab-needrestart", "packages", count)
     }
 
+    /// Like [`Self::with_hosts`], with firewalld installed but not enabled.
+    pub fn with_firewalld(count: usize) -> Option<Self> {
+        Self::with_layer_of("lab-firewalld", "balancers", count)
+    }
+
     /// Starts hosts with the layer whose path a script prints, on top of the layer `below`.
     fn with_layer_of(script: &str, below: &str, count: usize) -> Option<Self> {
         or_skip(run(&paths::script(script), &[]).and_then(|path| {
@@ -195,8 +200,7 @@ impl Lab {
 
     /// Returns an address in the lab's network that no host has, for use as a virtual IP.
     pub fn virtual_ip(&self) -> String {
-        let (network, _) = self.address(0).rsplit_once('.').unwrap();
-        format!("{network}.200")
+        self.claim.address(200)
     }
 
     /// Returns those of `hosts` that have `address`. A host that is off has no address.
@@ -309,4 +313,11 @@ impl Drop for Lab {
 /// Skips the test on a machine that cannot run a lab, except in CI.
 fn or_skip<T>(lab: Result<T, String>) -> Option<T> {
     lab.inspect_err(|reason| skipped::record_or_fail_in_ci(reason)).ok()
+}
+
+/// Keeps the hosts of a failed test for inspection, until the file named by `LAB_HOLD` is removed.
+pub fn hold() {
+    while std::env::var_os("LAB_HOLD").is_some_and(|it| fs::metadata(it).is_ok()) {
+        thread::sleep(Duration::from_secs(1));
+    }
 }

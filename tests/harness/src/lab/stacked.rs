@@ -108,12 +108,7 @@ provider "ha" {{
     }
 
     fn use_provider(&mut self, directory: &Path, agents: PathBuf) {
-        let at = &mut self.env.control_plane.on.at;
-        at.install("ha", &directory.join("terraform-provider-ha"));
-        at.environment.push(("HA_AGENT_DIRECTORY".to_owned(), agents));
-        // Both record the provider that the last `init` has installed.
-        fs::remove_file(at.path(".terraform.lock.hcl")).unwrap();
-        fs::remove_dir_all(at.path(".terraform")).unwrap();
+        self.env.control_plane.on.at.use_provider(directory, agents);
     }
 
     /// Configures the module on these hosts, under their host names, and installs it. `lost` lists the hosts for `lost_hosts`, and `more`
@@ -168,6 +163,12 @@ resource "ha_kubeconfig_file" "admin" {{
             self.at().path("kubeconfig").display()
         ));
         self.at().run(&["init"]).succeeds();
+    }
+
+    /// Replaces arguments of the module that [`Self::configure`] sets.
+    pub fn set(&self, arguments: &str) {
+        let module = format!("module \"control_plane\" {{\n{arguments}\n}}\n");
+        fs::write(self.at().path("arguments_override.tf"), module).unwrap();
     }
 
     /// Describes the cluster for a [`Trial`](crate::lab::availability::Trial).

@@ -4,7 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
@@ -28,26 +28,77 @@ ip link add br0 up type bridge
 ip link set uplink master br0 up
 ip link set tap0 master br0 up
 nsenter --target "$LAB_PID" --net ip link set "$LAB_PORT" master "$LAB_BRIDGE" up
-exec qemu-system-x86_64 "$@""#;
+exec "$@""#;
 
-const HARDWARE: &str = "-accel tcg -cpu max -m 2048 -nodefaults -display none -serial stdio -device virtio-rng-pci \
+const HARDWARE: &str = "-accel tcg -m 2048 -nodefaults -display none -serial stdio -device virtio-rng-pci \
     -netdev tap,id=lab,ifname=tap0,script=no,downscript=no -device virtio-net-pci,netdev=lab,romfile=";
-const KERNEL_ARGUMENTS: &str = "root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off";
+const KERNEL_ARGUMENTS: &str = "rw net.ifnames=0 mitigations=off";
 
-/// The files that `scripts/lab-vm` builds.
+/// The architecture and the security module of a machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Platform {
+    AppArmor,
+    Selinux,
+    Arm64,
+}
+
+/// The files of a machine.
 pub struct Image {
+    platform: Platform,
+    /// The top layer of the file system, which has the kernel.
     layer: PathBuf,
-    /// Path of an archive with the images of pause, kube-proxy and agnhost.
-    pub pod_images: String,
+    /// Path of the archive that the machine needs: the images of pods, or the release of etcd for arm64.
+    pub archive: String,
 }
 
 impl Image {
-    /// Builds the files for a version of Kubernetes. If this machine cannot, records why and returns `None`.
+    /// Builds a worker node for a version of Kubernetes. If this machine cannot, records why and returns `None`, as all constructors do.
     pub fn new(version: &str) -> Option<Self> {
-        or_skip(run(&paths::script("lab-vm"), &[version]).map(|printed| {
-            let (layer, pod_images) = printed.trim().split_once('\n').unwrap();
-            Self { layer: layer.into(), pod_images: pod_images.to_owned() }
+        Self::build(Platform::AppArmor, "lab-vm", &[version])
+    }
+
+    /// Builds a machine with HAProxy and keepalived that enforces SELinux.
+    pub fn with_selinux() -> Option<Self> {
+        Self::build(Platform::Selinux, "lab-confined", &[])
+    }
+
+    /// Builds the same machine with AppArmor instead.
+    pub fn with_apparmor() -> Option<Self> {
+        Self::build(Platform::AppArmor, "lab-confined", &[])
+    }
+
+    /// Builds an arm64 machine for a version of etcd.
+    pub fn arm64(version: &str) -> Option<Self> {
+        Self::build(Platform::Arm64, "lab-arm64", &[version])
+    }
+
+    fn build(platform: Platform, script: &str, arguments: &[&str]) -> Option<Self> {
+        or_skip(run(&paths::script(script), arguments).map(|printed| {
+            let (layer, archive) = printed.split_once('\n').unwrap();
+            Self { platform, layer: layer.into(), archive: archive.trim().to_owned() }
         }))
+    }
+
+    /// Returns the program of QEMU and its arguments that depend on the platform.
+    fn emulator(&self) -> Vec<String> {
+        let amd64 = "qemu-system-x86_64 -cpu max -device virtio-blk-pci,drive=disk -initrd initrd";
+        let (command, kernel) = match self.platform {
+            Platform::AppArmor => (amd64, "root=/dev/vda console=ttyS0"),
+            Platform::Selinux => {
+                (amd64, "root=/dev/vda console=ttyS0 security=selinux enforcing=1")
+            }
+            // This kernel needs no initial RAM disk for NVMe.
+            Platform::Arm64 => (
+                "qemu-system-aarch64 -machine virt -cpu neoverse-n1 -device nvme,drive=disk,serial=lab",
+                "root=/dev/nvme0n1 rootwait console=ttyAMA0 systemd.firstboot=off",
+            ),
+        };
+        let kernel = format!("{kernel} {KERNEL_ARGUMENTS}");
+        command
+            .split(' ')
+            .chain(["-kernel", "kernel", "-append", &kernel])
+            .map(str::to_owned)
+            .collect()
     }
 }
 
@@ -64,7 +115,7 @@ impl<'a> VirtualMachine<'a> {
         let number = lab.hosts.len();
         let address = lab.claim.address(FIRST_OCTET + number);
         let host = Host::new(number, lab.name(), address, lab.directory());
-        let disk = create_disk(lab, &host, &image.layer);
+        let disk = create_disk(lab, &host, image);
         let mut known_hosts = File::options().append(true).open(lab.known_hosts()).unwrap();
         known_hosts.write_all(host.known_hosts_line().as_bytes()).unwrap();
 
@@ -73,12 +124,10 @@ impl<'a> VirtualMachine<'a> {
         let console = File::create(host.console()).unwrap();
         let qemu = Command::new("unshare")
             .args(["--net", "sh", "-ec", RUN_SCRIPT, "sh"])
+            .args(image.emulator())
             .args(HARDWARE.split_whitespace())
-            .args(["-append", KERNEL_ARGUMENTS, "-kernel"])
-            .arg(image.layer.join("boot/kernel"))
-            .arg("-initrd")
-            .arg(image.layer.join("boot/initrd"))
-            .args(["-drive", &format!("file={disk},format=raw,if=virtio,cache=unsafe")])
+            .args(["-drive", &format!("file={disk},format=raw,if=none,id=disk,cache=unsafe")])
+            .current_dir(image.layer.join("boot"))
             .env("LAB_CGROUPS", cgroups.join(" "))
             .env("LAB_PORT", network::port(&host.machine))
             .env("LAB_BRIDGE", lab.name())
@@ -144,10 +193,11 @@ impl Drop for VirtualMachine<'_> {
     fn drop(&mut self) {
         if thread::panicking() {
             let console = self.host.console().display().to_string();
-            let journal = self.try_ssh("journalctl -n 60 -u kubelet -u containerd");
+            let journal = self.try_ssh("journalctl -n 80");
             for text in [run("tail", &["-n", "30", &console]), journal] {
                 eprintln!("{}", text.unwrap_or_else(|it| it));
             }
+            super::hold();
         }
         let _ = self.qemu.kill();
         let _ = self.qemu.wait();
@@ -155,10 +205,14 @@ impl Drop for VirtualMachine<'_> {
 }
 
 /// Creates the file system of a host as for a container, and copies it to a disk. Returns the path of the disk.
-fn create_disk(lab: &Lab, host: &Host, layer: &Path) -> String {
+fn create_disk(lab: &Lab, host: &Host, image: &Image) -> String {
+    let mut layers = image.layer.display().to_string();
+    if image.platform != Platform::Arm64 {
+        layers = format!("{layers}:{}", image.layer.with_file_name("base").display());
+    }
     let layout = LabContext {
         suite: "trixie",
-        layers: format!("{}:{}", layer.display(), layer.with_file_name("base").display()),
+        layers,
         public_key: lab.layout.public_key.clone(),
         names: format!("{}{} {}\n", lab.layout.names, host.address, host.name),
         lab: lab.name().to_owned(),
@@ -170,7 +224,12 @@ fn create_disk(lab: &Lab, host: &Host, layer: &Path) -> String {
     let settings = fs::read_to_string(&network).unwrap().replace("Name=host0", "Name=eth0");
     fs::write(network, format!("{settings}DNS={}\n", host.address)).unwrap();
 
+    let root = host.root().display().to_string();
+    if image.platform == Platform::Selinux {
+        let contexts = "/etc/selinux/default/contexts/files/file_contexts";
+        run("chroot", &[&root, "/usr/sbin/setfiles", "-m", "-F", contexts, "/"]).unwrap();
+    }
     let disk = lab.directory().join("disk").display().to_string();
-    run("mkfs.ext4", &["-q", "-d", &host.root().display().to_string(), &disk, "8G"]).unwrap();
+    run("mkfs.ext4", &["-q", "-d", &root, &disk, "8G"]).unwrap();
     disk
 }

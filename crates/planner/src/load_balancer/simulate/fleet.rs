@@ -318,6 +318,7 @@ impl Fleet {
             versions: Versions::default(),
             max_open_files: u64::MAX,
             has_network: true,
+            moves_vrrp: false,
             on_disk: on_disk(&machine.on_disk),
             good: on_disk(&machine.good),
             proxy,

@@ -20,6 +20,17 @@ fn starts_keepalived_after_proxy() {
 }
 
 #[test]
+fn moves_vrrp_while_only_holder_runs_keepalived() {
+    let it = moving();
+    check(&it, "lb1:dvi lb2:dvi^", "stop keepalived on lb1");
+    check(&it, "lb1:dvi^ lb2:dvi", "stop keepalived on lb2");
+    check(&it, "lb1:dvi^ lb2:dvk", "validate and write the configuration on lb2");
+    check(&it, "lb1:dvi^ lb2:k", "validate and write the configuration on lb1");
+    check(&it, "lb1:i^ lb2:k", "reload keepalived on lb1");
+    check(&it, "lb1:^ lb2:k", "start keepalived on lb2");
+}
+
+#[test]
 fn explains_unheld_virtual_ip() {
     let it = moving();
     let mut seen = observed(&it, "lb1:u lb2:u");

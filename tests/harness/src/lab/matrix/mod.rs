@@ -114,9 +114,7 @@ fn controller_pause(lap: &Lap) -> f64 {
 pub fn run(proxy: Proxy, is_chosen: impl Fn(&Cell) -> bool) -> Option<Vec<Outcome>> {
     let on = Stacked::new(Engine::Terraform, HOSTS.len())?;
     let metrics = if proxy == Proxy::Nginx { "load_balancer_metrics_port = null" } else { "" };
-    let arguments = format!("load_balancer_engine = {:?}\n{metrics}", proxy.engine());
-    let overrides = format!("module \"control_plane\" {{\n{arguments}\n}}\n");
-    fs::write(on.at().path("proxy_override.tf"), overrides).unwrap();
+    on.set(&format!("load_balancer_engine = {:?}\n{metrics}", proxy.engine()));
     on.configure(&HOSTS, &[], "");
     on.at().apply();
     assert_covers_units(&on, proxy);

@@ -1,0 +1,129 @@
+//! Tests of a virtual IP on another interface than the addresses of the nodes.
+
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use harness::engine::Engine;
+use harness::lab::cgroup;
+use harness::lab::program::run;
+use harness::paths;
+use harness::processes::until;
+use harness::release::{self, Release};
+
+use super::faults::FAILOVER;
+use super::front::Front;
+
+const NODES: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
+const VIRTUAL_IP: &str = "192.0.2.100";
+
+/// The host that has the backends, the bridge of the second network, and a client in it.
+const SWITCH: usize = 3;
+
+/// Returns a process in the network namespace of a host.
+fn process(on: &Front, host: usize) -> String {
+    let payload = format!("{}/payload", on.lab.hosts[host].machine);
+    let is_journal = |id: &String| {
+        std::fs::read_to_string(format!("/proc/{id}/comm")).is_ok_and(|it| it.contains("journal"))
+    };
+    cgroup::processes(&payload).iter().map(ToString::to_string).find(is_journal).unwrap()
+}
+
+/// Runs a script in the network namespace of a host, which works while SSH does not.
+fn inside(on: &Front, host: usize, script: &str) -> String {
+    run("nsenter", &["--net", "--target", &process(on, host), "sh", "-ec", script]).unwrap()
+}
+
+/// Starts nodes with the interface `host1` and this mode of the reverse path filter.
+fn front(filter: u8) -> Option<Front> {
+    let on = Front::new(Engine::Tofu, 4)?;
+    inside(
+        &on,
+        SWITCH,
+        "ip link add second up type bridge; ip address add 192.0.2.1/24 dev second",
+    );
+    for (_, host) in NODES {
+        let peer = format!("type veth peer name host1 netns {}", process(&on, host));
+        inside(&on, SWITCH, &format!("ip link add port{host} master second up {peer}"));
+        let script = format!(
+            "ip address add 192.0.2.1{host}/24 dev host1; ip link set host1 up
+             for file in /proc/sys/net/ipv4/conf/*/rp_filter; do echo {filter} >$file; done"
+        );
+        inside(&on, host, &script);
+    }
+    let address = format!(r#"address = "{VIRTUAL_IP}/24", router_id = 71, interface = "host1""#);
+    on.spec_with(&NODES, &[0], &format!("virtual_ip = {{ {address} }}"));
+    Some(on)
+}
+
+fn holders(on: &Front) -> Vec<usize> {
+    (0..NODES.len()).filter(|host| inside(on, *host, "ip address").contains(VIRTUAL_IP)).collect()
+}
+
+/// Waits until one node other than `failed` holds the address and serves the client, and returns that node.
+#[track_caller]
+fn settled(on: &Front, failed: Option<usize>) -> usize {
+    let request = format!("curl -fsk -m 2 https://{VIRTUAL_IP}:6443/readyz");
+    until("one node serves", || match holders(on)[..] {
+        [holder] if Some(holder) != failed => {
+            on.lab.ssh_as("root", SWITCH, &request).status.success().then_some(holder)
+        }
+        _ => None,
+    })
+}
+
+#[test]
+fn moves_address_when_either_interface_fails() {
+    let Some(on) = &front(1) else { return };
+    on.apply_until_clean("bring-up");
+    let first = settled(on, None);
+    on.at.status().succeeds();
+    inside(on, SWITCH, &format!("ip link set port{first} down"));
+    let second = settled(on, Some(first));
+    inside(on, SWITCH, &format!("ip link set port{first} up"));
+    on.lab.unplug(second);
+    let third = settled(on, Some(second));
+    on.lab.plug(second);
+    until("the load balancer is healthy", || (on.at.status().code == Some(0)).then_some(()));
+    assert_eq!(holders(on), [third]);
+}
+
+#[test]
+#[ignore = "a minute: run by `make soak`"]
+fn updates_release_without_second_holder() {
+    let Some(mut on) = front(2) else { return };
+    let release = Release::build(release::last());
+    on.at.use_provider(release.provider(), release.agents());
+    on.at.run(&["init"]).succeeds();
+    on.at.apply();
+    let holder = settled(&on, None);
+    on.at.use_provider(&paths::built(), std::env::var_os("HA_AGENT_DIRECTORY").unwrap().into());
+    on.at.run(&["init"]).succeeds();
+
+    let standby = (holder + 1) % NODES.len();
+    let config = || on.lab.ssh(holder, "cat /etc/balancer-api/keepalived.conf");
+    scope(|scope| {
+        let update = scope.spawn(|| {
+            // This standby keeps running, but cannot be updated.
+            inside(&on, standby, "nft 'table ip wall { chain input { type filter hook input priority 0; tcp dport 22 reject; }; }'");
+            on.at.run(&["apply", "-auto-approve"]);
+            assert!(config().contains("interface host1"));
+            inside(&on, standby, "nft delete table ip wall");
+            on.apply_until_clean("update");
+            sleep(Duration::from_secs(3));
+        });
+        let mut held = Instant::now();
+        while !update.is_finished() {
+            // The holder drops the address for a moment when its VRRP moves.
+            match holders(&on)[..] {
+                [] => assert!(held.elapsed() < FAILOVER),
+                [_] => held = Instant::now(),
+                ref several => panic!("{several:?} hold the address"),
+            }
+            sleep(Duration::from_millis(50));
+        }
+    });
+    assert!(config().contains("track_interface"));
+    assert_eq!(holders(&on), [holder]);
+    on.lab.unplug(holder);
+    settled(&on, Some(holder));
+}

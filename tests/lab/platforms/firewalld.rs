@@ -1,0 +1,42 @@
+//! A test of a stacked host with firewalld, which only the guide's commands open.
+
+use harness::engine::Engine;
+use harness::guide::blocks;
+use harness::lab::Lab;
+use harness::lab::stacked::Stacked;
+
+use super::until_healthy;
+
+const GUIDE: &str = include_str!("../../../docs/guides/hosts.md");
+const HOSTS: [usize; 3] = [0, 1, 2];
+
+#[test]
+#[ignore = "minutes: run by `make soak`"]
+fn serves_behind_firewalld() {
+    let Some(lab) = Lab::with_firewalld(3) else { return };
+    let on = &Stacked::on(lab, Engine::Terraform);
+    on.lab().ssh(0, "systemctl enable --now firewalld && firewall-cmd --state");
+    on.configure(&HOSTS, &[], "");
+    on.at().apply_fails().prints("firewalld is active on h0");
+    on.lab().ssh(0, blocks(GUIDE, "### The firewall of a control plane host", "shell")[0]);
+    on.at().apply_until_clean().never_prints("firewalld is active");
+
+    let serves = || {
+        until_healthy(on.at()).never_prints("cannot learn");
+        on.kubectl("get namespaces").unwrap();
+        on.env.holder(&HOSTS)
+    };
+    assert_eq!(serves(), 0);
+    on.lab().ssh(0, "firewall-cmd --reload");
+    assert_eq!(serves(), 0);
+    // As a standby, the host must hear the holder.
+    on.lab().reboot(0);
+    on.lab().ssh(0, "firewall-cmd --reload");
+    let holder = serves();
+    assert_ne!(holder, 0);
+    on.lab().cut_power(holder);
+    on.until_kubectl("create namespace after --request-timeout=5s", |it| {
+        it.contains("created") || it.contains("exists")
+    });
+    assert_eq!(on.env.holder(&HOSTS), 0);
+}
