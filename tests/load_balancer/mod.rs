@@ -4,6 +4,7 @@
 
 mod workspace;
 
+mod confinement;
 mod failures;
 mod lifecycle;
 mod nginx;

@@ -4,10 +4,10 @@
 //! `observation`). The running configuration is always taken from the process, never from a memory of what was started.
 #![expect(clippy::disallowed_methods, reason = "waits for processes by the clock")]
 
-mod apparmor;
 mod applied;
 mod backends;
 mod check;
+mod confinement;
 mod conflicts;
 #[cfg(test)]
 pub(crate) mod fake;

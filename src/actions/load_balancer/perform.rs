@@ -17,7 +17,7 @@ use super::conflicts::{ADDRESS_PROBE_TIME, LISTEN_TIME};
 use super::layout::HostLayout;
 use super::observation::HostObservation;
 use super::start::{act, clean_up, install, replace, service, stop};
-use super::{apparmor, peers};
+use super::{confinement, peers};
 use crate::actions::{
     Act, former_key, record_name, remove_own_files, remove_service, run_service, write_record,
 };
@@ -247,6 +247,11 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
         (it.layout.engine(), it.layout.program_files().proxy(it.layout.engine()));
     match engine {
         Engine::Haproxy => {
+            if !it.observation.facts.serves()
+                && let Some(advice) = confinement::selinux_advice(host).await
+            {
+                return Err(it.failed("set up HAProxy", advice.to_owned()));
+            }
             check(it, &wanted.config, &program_path, Program::Haproxy, &["-c", "-f"]).await?;
         }
         Engine::Nginx => {
@@ -308,7 +313,7 @@ async fn check(
     let printed = String::from_utf8_lossy(&reply.stderr);
     let mut printed: String = printed.trim().chars().take(2000).collect();
     if program == Program::Haproxy
-        && let Some(advice) = apparmor::advice(host, it.layout.files(), &printed).await
+        && let Some(advice) = confinement::apparmor_advice(host, it.layout.files(), &printed).await
     {
         printed = format!("{printed}\n\n{advice}");
     }

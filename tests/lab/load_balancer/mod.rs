@@ -14,4 +14,4 @@ mod partial_faults;
 mod refusals;
 mod removed_node;
 mod second_network;
-mod servers;
+pub(crate) mod servers;

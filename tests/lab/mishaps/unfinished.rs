@@ -52,7 +52,7 @@ fn destroys_unfinished_control_plane() {
     let destroyed = on.at().destroy();
     assert_bare(on);
     destroyed.prints(r#"The unfinished control plane "prod" was removed too"#);
-    on.lab().ssh(1, "grep -rq 'PRIVATE KEY' /etc/kubernetes-prod.aside-*");
+    on.lab().ssh(1, "ls /etc/kubernetes-prod.aside-*/pki/ca/ca.key");
 }
 
 #[test]

@@ -3,20 +3,26 @@
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::Path;
+use std::time::Duration;
 
-use harness::backend::ask;
+use harness::backend::{Trust, ask};
 use harness::engine::Engine;
+use harness::guide::blocks;
 use harness::lab::Lab;
 use harness::lab::cluster::VERSION as ETCD;
 use harness::lab::program::run;
-use harness::lab::stacked::{BACKUP, Stacked};
+use harness::lab::stacked::Stacked;
 use harness::lab::virtual_machine::{Image, VirtualMachine};
-use harness::processes::until;
+use harness::processes::{until, until_within};
 
-use super::until_healthy;
+use super::{GUIDE, until_healthy};
 use crate::load_balancer::front::Front;
+use crate::load_balancer::servers::Servers;
 
-/// Returns the module's arguments for the hosts h0, h1 and the machine, whose name comes first.
+/// HAProxy reads all CAs of the system when it starts, which takes a minute under emulation.
+const FEW_CAS: &str = "find /etc/ssl/certs -mindepth 1 ! -name 'ISRG*' -delete";
+
+/// Returns the HCL for the hosts h0, h1 and the machine, whose name comes first.
 fn hosts(on: &Stacked, machine: &VirtualMachine<'_>) -> String {
     format!(
         r#"hosts = {{ emulated = {{ address = "{}" }}, h0 = {{ address = "{}" }}, h1 = {{ address = "{}" }} }}"#,
@@ -29,23 +35,57 @@ fn hosts(on: &Stacked, machine: &VirtualMachine<'_>) -> String {
 #[test]
 #[ignore = "emulates a machine for many minutes: run by `make soak`"]
 fn serves_with_selinux_enforcing() {
-    let Some(image) = Image::with_selinux() else { return };
+    let Some(mut image) = Image::with_selinux() else { return };
+    image.setup = Some(format!("{FEW_CAS}\n{}", blocks(GUIDE, "## SELinux", "shell")[0]));
     let Some(lab) = Lab::with_hosts(2) else { return };
     let on = &Stacked::on(lab, Engine::Terraform);
     let mut machine = VirtualMachine::start(on.lab(), &image);
     on.configure_ssh(r#"connect_timeout = "2m""#);
-    let roles = r#"control_plane_nodes = ["emulated", "h0"]
-        load_balancer_nodes = ["emulated", "h1"]"#;
-    on.set(&format!("{}\n{roles}", hosts(on, &machine)));
-    on.configure(&[0, 1], &[], BACKUP);
+    // Emulation is too slow for an API server, and for the writes of one that runs elsewhere.
+    let trust = Trust::new();
+    fs::write(on.at().path("ca.crt"), &trust.pem).unwrap();
+    let backend = Servers::start(on.lab(), 0, &trust, 1).address(on.lab(), 0);
+    let virtual_ip = on.lab().virtual_ip();
+    let hosts = hosts(on, &machine);
+    on.at().config(&format!(
+        r#"locals {{
+          {hosts}
+        }}
+        resource "ha_etcd_cluster" "this" {{
+          name               = "prod"
+          version            = "{ETCD}"
+          members            = {{ for name, host in local.hosts : name => {{ host = host }} }}
+          heartbeat_interval = "500ms"
+          election_timeout   = "5s"
+        }}
+        resource "ha_etcd_backup" "this" {{
+          name      = "yearly"
+          cluster   = ha_etcd_cluster.this.access
+          schedule  = "0 0 1 1 *"
+          directory = "/srv/etcd"
+          retention = {{ last = 2 }}
+        }}
+        resource "ha_load_balancer" "this" {{
+          name         = "prod"
+          port         = 6443
+          nodes        = {{ for name in ["emulated", "h1"] : name => {{ host = local.hosts[name] }} }}
+          backends     = {{ server = "{backend}" }}
+          virtual_ip   = {{ address = "{virtual_ip}/24", router_id = 71 }}
+          health_check = {{ ca_certificate = file("ca.crt") }}
+          depends_on   = [ha_etcd_backup.this]
+        }}"#
+    ));
     machine.wait_for_boot();
     on.at().apply();
+    // From now on, the quorum and the virtual IP depend on the emulated host.
+    on.lab().shut_down(1);
 
+    let front = format!("{virtual_ip}:6443").parse().unwrap();
     let serves = |machine: &VirtualMachine<'_>| {
-        until_healthy(on.at());
-        on.lab().ssh(1, "systemctl stop keepalived-prod");
-        on.until_kubectl("get namespaces --request-timeout=10s", |it| it.contains("kube-system"));
-        on.lab().ssh(1, "systemctl start keepalived-prod");
+        let limit = Duration::from_mins(5);
+        until_within(limit, "an answer at the virtual IP", || ask(front, &trust));
+        let cluster = &on.env.control_plane.on;
+        until_within(limit, "a write", || cluster.try_etcdctl(0, &["put", "key", "value"]).ok());
         assert_eq!(machine.ssh("getenforce"), "Enforcing\n");
         let log = machine.ssh("cat /var/log/audit/audit.log");
         assert!(log.contains("unit=etcd-prod"), "the audit log is incomplete");
@@ -64,7 +104,8 @@ fn serves_with_selinux_enforcing() {
 #[test]
 #[ignore = "emulates a machine for minutes: run by `make soak`"]
 fn names_rules_that_apparmor_needs() {
-    let Some(image) = Image::with_apparmor() else { return };
+    let Some(mut image) = Image::with_apparmor() else { return };
+    image.setup = Some(FEW_CAS.to_owned());
     let Some(on) = &Front::new(Engine::Tofu, 1) else { return };
     let mut machine = VirtualMachine::start(&on.lab, &image);
     let provider = fs::read_to_string(on.at.path("provider.tf")).unwrap();

@@ -5,9 +5,8 @@ use harness::guide::blocks;
 use harness::lab::Lab;
 use harness::lab::stacked::Stacked;
 
-use super::until_healthy;
+use super::{GUIDE, until_healthy};
 
-const GUIDE: &str = include_str!("../../../docs/guides/hosts.md");
 const HOSTS: [usize; 3] = [0, 1, 2];
 
 #[test]

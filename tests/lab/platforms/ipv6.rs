@@ -50,15 +50,26 @@ fn replaces_holder_without_ipv4() {
 
     let mut clients = Clients::start(&on.at().path("kubeconfig"), &Place::Outside);
     let holder = on.env.holder_of(VIRTUAL_IP, &[0, 1, 2]);
+    on.kubectl("create configmap before").unwrap();
+    clients.lap();
     on.lab().cut_power(holder);
     clients.await_progress();
+    let lap = clients.lap();
+    drop(clients);
+    eprintln!("{lap:?}");
     let hosts: Vec<_> = (0..4).filter(|host| *host != holder).collect();
+    // Without a failover, clients wait for 30 s or longer.
+    assert!(
+        lap.lost == 0 && lap.pauses.writers.max(lap.pauses.watches) < 20.0,
+        "{}",
+        on.lab().ssh(
+            hosts[0],
+            "journalctl --since=-90s -u 'keepalived-*' -u 'backend-*' -u 'kube-etcd-*'"
+        )
+    );
+
     on.configure(&hosts, &[holder], BACKUP);
     on.at().apply_until_clean();
-    clients.await_progress();
-    let lap = clients.lap();
-    eprintln!("{lap:?}");
-    // Without a failover, clients wait for 30 s or longer.
-    assert!(lap.lost == 0 && lap.pauses.writers.max(lap.pauses.watches) < 20.0, "{lap:?}");
+    on.kubectl("get configmap before").unwrap();
     until_healthy(on.at()).prints("etcd cluster prod: healthy, tolerates 1 failed host");
 }

@@ -10,6 +10,8 @@ use harness::processes::poll;
 use harness::run::Run;
 use harness::workspace::Workspace;
 
+const GUIDE: &str = include_str!("../../../docs/guides/hosts.md");
+
 /// Waits until `status` finds everything healthy, and returns its output.
 #[track_caller]
 fn until_healthy(at: &Workspace) -> Run {

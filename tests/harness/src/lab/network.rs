@@ -20,7 +20,9 @@ pub enum End {
 /// Creates the bridge with its address, and an nftables table without rules.
 pub fn create(of: &Claim) -> Result<(), String> {
     let name = of.name();
-    run("ip", &["link", "add", &name, "type", "bridge"])?;
+    // By default, a bridge borrows the MAC address of one of its ports. The test's clients would
+    // then change their address when that host loses power.
+    run("ip", &["link", "add", &name, "address", "02:00:00:00:00:01", "type", "bridge"])?;
     run("ip", &["address", "add", &format!("{}/24", of.address(1)), "dev", &name])?;
     run("ip", &["link", "set", &name, "up"])?;
     run("nft", &[&table(&name)])?;

@@ -30,7 +30,7 @@ ip link set tap0 master br0 up
 nsenter --target "$LAB_PID" --net ip link set "$LAB_PORT" master "$LAB_BRIDGE" up
 exec "$@""#;
 
-const HARDWARE: &str = "-accel tcg -m 2048 -nodefaults -display none -serial stdio -device virtio-rng-pci \
+const HARDWARE: &str = "-accel tcg -m 3072 -nodefaults -display none -serial stdio -device virtio-rng-pci \
     -netdev tap,id=lab,ifname=tap0,script=no,downscript=no -device virtio-net-pci,netdev=lab,romfile=";
 const KERNEL_ARGUMENTS: &str = "rw net.ifnames=0 mitigations=off";
 
@@ -49,6 +49,8 @@ pub struct Image {
     layer: PathBuf,
     /// Path of the archive that the machine needs: the images of pods, or the release of etcd for arm64.
     pub archive: String,
+    /// A script that runs in the file system before the first boot, for work that is too slow under emulation.
+    pub setup: Option<String>,
 }
 
 impl Image {
@@ -75,13 +77,15 @@ impl Image {
     fn build(platform: Platform, script: &str, arguments: &[&str]) -> Option<Self> {
         or_skip(run(&paths::script(script), arguments).map(|printed| {
             let (layer, archive) = printed.split_once('\n').unwrap();
-            Self { platform, layer: layer.into(), archive: archive.trim().to_owned() }
+            Self { platform, layer: layer.into(), archive: archive.trim().to_owned(), setup: None }
         }))
     }
 
     /// Returns the program of QEMU and its arguments that depend on the platform.
     fn emulator(&self) -> Vec<String> {
-        let amd64 = "qemu-system-x86_64 -cpu max -device virtio-blk-pci,drive=disk -initrd initrd";
+        // This processor has few vector instructions, which are slow to emulate.
+        let amd64 =
+            "qemu-system-x86_64 -cpu kvm64 -device virtio-blk-pci,drive=disk -initrd initrd";
         let (command, kernel) = match self.platform {
             Platform::AppArmor => (amd64, "root=/dev/vda console=ttyS0"),
             Platform::Selinux => {
@@ -225,6 +229,9 @@ fn create_disk(lab: &Lab, host: &Host, image: &Image) -> String {
     fs::write(network, format!("{settings}DNS={}\n", host.address)).unwrap();
 
     let root = host.root().display().to_string();
+    if let Some(script) = &image.setup {
+        run("chroot", &[&root, "sh", "-ec", script]).unwrap();
+    }
     if image.platform == Platform::Selinux {
         let contexts = "/etc/selinux/default/contexts/files/file_contexts";
         run("chroot", &[&root, "/usr/sbin/setfiles", "-m", "-F", contexts, "/"]).unwrap();
