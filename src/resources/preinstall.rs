@@ -27,9 +27,10 @@ model! {
     /// or the load balancer's packages while the control plane is. Name this resource in `depends_on` of the `ha_control_plane` or
     /// `ha_load_balancer` that needs the software. It is optional, because those resources install whatever is missing.
     ///
-    /// Only an apply contacts hosts, and only those that are new in `hosts`. It starts no service of the cluster, and skips a host that is in use,
+    /// An apply installs software only on the hosts that are new in `hosts`. It starts no service of the cluster, and skips a host that is in use,
     /// already has such software, is unreachable or is local. A failure is only written to the apply log: the resource that needs the
-    /// software tries again and reports the error. Destroying this resource removes nothing from the hosts.
+    /// software tries again and reports the error. Destroying this resource removes nothing from the hosts. It warns if an etcd
+    /// cluster of the same name was only partly created.
     pub(crate) struct PreinstallModel {
         /// The `name` of the control plane or load balancer that needs the software.
         name: Value<String> = required().records_change().check(text("1 to 40 lower-case letters, digits and `-`, with no `-` at either end", |it| it.parse::<ClusterName>().is_ok())),

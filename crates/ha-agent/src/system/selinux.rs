@@ -69,7 +69,7 @@ impl System<'_> {
         let binaries = binaries(root)?;
         let path = binaries.as_ref().map(|(path, _)| root.outside(path));
         let path = path.map(|it| it.to_string_lossy().into_owned());
-        // A policy without this boolean, such as Debian's, has no limit that it could lift.
+        // Debian's policy has no such boolean. There, the provider asks for a policy module.
         let has_ports = self.flag(&format!("booleans/{PORTS}"))? != Some(false);
         for command in commands(unit, path.as_deref(), has_ports) {
             self.run(&command).await?;
