@@ -197,7 +197,7 @@ impl Inventory {
         read_all(&self.directory)
     }
 
-    /// Saves the entry of a create. A failure is only logged.
+    /// Records on this machine that a create has begun, so that a destroy or `abandon` can find its hosts. Logs a failed write.
     pub(crate) fn keep_create(&self, create: &UnfinishedCreate) {
         let entry = NotedCreate { provider: self.provider.clone(), create: create.clone() };
         if let Err(error) = write(&self.path_of_create(create), &entry) {

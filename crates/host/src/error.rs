@@ -54,7 +54,7 @@ pub enum HostError {
     },
 }
 
-/// The cause and the remedy if a write has failed for lack of space.
+/// The message for a host whose disk is full.
 pub(crate) const DISK_FULL: &str = "its disk is full: free space there";
 
 /// Returns the cause and the remedy if the text of a failed write blames the disk. The C libraries word these errors differently.

@@ -30,7 +30,7 @@ pub(crate) struct Leftover {
     pub(crate) title: String,
     /// The hosts that have its record, each with its address.
     pub(crate) hosts: Vec<String>,
-    /// True if a host says that the create has finished. The resource may then be in use, and is never removed.
+    /// True if the record on any host is marked complete. The resource may then be in use, so no cleanup removes it.
     pub(crate) is_complete: bool,
     /// The resource that it depends on, according to each host.
     pub(crate) parents: Vec<Parent>,
@@ -39,7 +39,7 @@ pub(crate) struct Leftover {
 /// A resource on which others depend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Parent {
-    /// The etcd cluster or the control plane with this ID.
+    /// The resource ID of the etcd cluster or control plane that the unfinished resource depends on.
     Id(String),
     /// The control plane with these API servers, which is all that a load balancer knows of it.
     ApiServers(BTreeMap<String, String>),
@@ -76,7 +76,7 @@ impl Leftover {
         Diagnostic::warning(summary, self.origin()).hint(how_to_abandon)
     }
 
-    /// Returns the warning about a create that has finished on the hosts.
+    /// Returns the warning for a resource that is complete on its hosts, but missing from the Terraform state.
     pub(crate) fn missing_from_state(&self) -> Diagnostic {
         let summary = format!("The {} is still on its hosts", self.title);
         let detail = format!(
