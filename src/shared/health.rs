@@ -149,6 +149,13 @@ pub(crate) fn still_down(health: &Health) -> Option<String> {
         .then(|| format!("{}\n\n{}", lines(&down), lines(&advice.iter().collect::<Vec<_>>())))
 }
 
+/// Removes the services that exit because of their disk from `health`, and returns a warning for each. An error would keep Terraform
+/// from repairing the resources that depend on this one.
+pub(crate) fn excuse_disks(object: &str, health: &mut Health) -> Diagnostics {
+    let excused: Vec<_> = health.problems.extract_if(.., |it| it.fault.is_about_disk()).collect();
+    titled(object, Cause::of_each(&excused).iter().map(warning))
+}
+
 /// Returns the error of an apply whose steps succeeded, with the description from [`still_down`].
 pub(crate) fn stays_down(object: &str, description: String) -> Diagnostic {
     Diagnostic::error(format!("{object}: a service does not keep running"), description)

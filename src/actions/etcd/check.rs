@@ -156,6 +156,11 @@ async fn check_member(
     let Checked { answer, mut problems } = member?;
     let mut disks: Vec<_> = services.facts.disks.iter().filter(|it| it.error.is_empty()).collect();
     disks.dedup_by_key(|it| &it.mount);
+    if disks.iter().any(|disk| disk.is_read_only) {
+        for problem in problems.iter_mut().filter(|it| it.fault == Fault::RestartLoop) {
+            problem.fault = Fault::ReadOnlyDisk;
+        }
+    }
     let full = disks
         .into_iter()
         .filter_map(|it| Fault::of_disk(&String::from_utf8_lossy(&it.path), it.used, it.available));

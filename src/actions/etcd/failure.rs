@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clients::etcd::health;
 use host::Host;
+use host::messages::Disk;
 use planner::etcd::{Desired, Exit};
 use planner::health::{Activity, Service};
 
@@ -14,12 +15,20 @@ use crate::actions::health::Services;
 const MIN_AGE_WITH_DATA: Duration = Duration::from_secs(10);
 
 /// Returns the last exit of a member that systemd has had to restart within the last minute, or is about to restart.
-pub(super) async fn last_exit(host: &Host, layout: &HostLayout, unit: &Service) -> Option<Exit> {
+pub(super) async fn last_exit(
+    host: &Host,
+    layout: &HostLayout,
+    unit: &Service,
+    disks: &[Disk],
+) -> Option<Exit> {
     let is_restarted = unit.activity != Activity::Stopped && 0 < unit.exits() && unit.is_young();
     if !is_restarted {
         return None;
     }
-    Exit::of(&Services::log(host, &layout.unit()).await)
+    let mut exit = Exit::of(&Services::log(host, &layout.unit()).await)?;
+    // The log is no proof of this: the unit's sandbox makes most other paths read-only too.
+    exit.is_disk_unwritable |= disks.iter().any(|disk| disk.is_read_only);
+    Some(exit)
 }
 
 /// Returns true if the member has found its data, wherever that is now.

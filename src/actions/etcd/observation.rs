@@ -289,7 +289,7 @@ pub(super) async fn observe(
         } else {
             Certificates::Missing
         },
-        exit: last_exit(host, layout, &service).await,
+        exit: last_exit(host, layout, &service, &facts.disks).await,
         misowned: facts.misowned.first().map(|it| String::from_utf8_lossy(it).into_owned()),
         free_space: facts.disks.iter().map(|it| it.available).min(),
         data_free_space: facts.disks.first().map(|it| it.available),

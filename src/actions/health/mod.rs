@@ -10,6 +10,7 @@ mod services;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use formats::service::AGENT_STATE;
@@ -17,7 +18,7 @@ use futures_util::future::join_all;
 use host::messages::{Disk, FactsRequest};
 use host::{Host, HostError};
 use planner::health::clocks::{self, Offset};
-use planner::health::{Advisory, Expiring, Expiry, Health};
+use planner::health::{Advisory, Expiring, Expiry, Health, Unusable};
 use planner::pki::Certificate;
 use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
@@ -30,6 +31,17 @@ use super::is_former;
 use super::ownership::called;
 use crate::engine::record::{Record, view};
 use crate::engine::{Fleet, unusable};
+
+/// The reason for a host that has accepted the login, but has not finished its check in time.
+const TOO_SLOW: &str = "the host accepted the login, but was too slow to finish its check: look for high load there with `top`";
+
+/// The outcome of the check of one host.
+struct HostCheck<T> {
+    key: String,
+    result: Result<T, Unusable>,
+    /// True if the time ran out after the login. Such a machine is running, so nobody should declare it lost.
+    is_slow: bool,
+}
 
 /// Runs `check` on all current hosts of a resource at once, each with the configuration from its record.
 ///
@@ -49,7 +61,9 @@ where
     let (record, check) = (&called(kind, name), &check);
     let check_host = async |key: String| {
         let only = BTreeSet::from([key.clone()]);
+        let has_answered = AtomicBool::new(false);
         let checked = fleet.observe_some(&only, async |key, host| {
+            has_answered.store(true, Ordering::Relaxed);
             let request =
                 FactsRequest { disks: vec![AGENT_STATE.into()], ..FactsRequest::default() };
             let (applied, facts) = tokio::try_join!(applied(&host, record), host.facts(request))?;
@@ -59,23 +73,30 @@ where
             }
         });
         // Each host has its own limit, which covers the connection too.
-        let result = match timeout_at(by, checked).await.ok().and_then(|it| it.into_values().next())
-        {
+        let answer = timeout_at(by, checked).await.ok().and_then(|it| it.into_values().next());
+        let is_slow = answer.is_none() && has_answered.load(Ordering::Relaxed);
+        let result = match answer {
             Some(answer) => answer.unwrap_or_else(|error| Err(unusable(&error))),
+            None if is_slow => Err(TOO_SLOW.into()),
             None => Err("the check did not finish within `timeouts.read`".into()),
         };
-        (key, result)
+        HostCheck { key, result, is_slow }
     };
     let keys: Vec<_> = fleet.keys().filter(|it| !is_former(it)).map(str::to_owned).collect();
     let (mut results, mut clocks, mut health) =
         (BTreeMap::new(), BTreeMap::new(), Health::default());
-    for (key, result) in join_all(keys.into_iter().map(check_host)).await {
+    for HostCheck { key, result, is_slow } in join_all(keys.into_iter().map(check_host)).await {
         let checked = result.map(|(result, facts)| {
             results.insert(key.clone(), result);
             clocks.insert(key.clone(), Offset(facts.ahead));
             health.advisories.extend(facts.disks.iter().filter_map(|disk| unwritable(&key, disk)));
         });
-        health.topology.addresses.extend(fleet.ssh_address(&key).map(|it| (key.clone(), it)));
+        if let Some(address) = fleet.ssh_address(&key) {
+            health.topology.addresses.insert(key.clone(), address);
+            if is_slow {
+                health.topology.reached.insert(address);
+            }
+        }
         health.hosts.insert(key, checked);
     }
     health.advisories.extend(clocks::advisories(&clocks));

@@ -32,7 +32,7 @@ use crate::shared::fleet::{
     RunInputs, RunResult, await_new_machines, locked, new_members, untested_connection_warning,
     update_host_records,
 };
-use crate::shared::health::{not_refreshed, stays_down, still_down};
+use crate::shared::health::{excuse_disks, not_refreshed, stays_down, still_down};
 use crate::shared::import::{HostResourceIdentity, import_command};
 use crate::shared::unusable_hosts::{skipped, with_causes};
 
@@ -200,6 +200,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
         let (mut diags, unusable) = (run_result.warnings, &run_result.unusable);
         if run_result.stopped.is_none() {
             diags.extend(skipped(&display_name::<R>(&state), unusable));
+            diags.extend(excuse_disks(&display_name::<R>(&state), &mut health));
         }
         diags.extend(match (&run_result.stopped, still_down(&health)) {
             // With drift, the update must fail instead, because the drift was not repaired.

@@ -91,6 +91,7 @@ pub(super) fn has_failed_process(health: &Health) -> bool {
                 | Fault::RestartLoop
                 | Fault::Frozen
                 | Fault::OutOfDisk
+                | Fault::ReadOnlyDisk
                 | Fault::OutOfMemory
         )
     })

@@ -40,6 +40,7 @@ pub(super) fn all() -> Vec<String> {
         ("etcd", Fault::NoAnswer),
         ("kube-apiserver", Fault::NotReady(vec![s("informer-sync")])),
         ("etcd", Fault::OutOfDisk),
+        ("etcd", Fault::ReadOnlyDisk),
         ("etcd", Fault::OutOfMemory),
         ("etcd", cut_off),
         ("etcd-backup", unresolved),

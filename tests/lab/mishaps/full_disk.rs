@@ -1,10 +1,14 @@
-//! A test of a repair while another host cannot write.
+//! Tests of a repair while another host cannot write.
 
 use harness::engine::Engine;
 use harness::lab::cluster::{ABC, Cluster, VERSION};
+use harness::processes::until;
 
 /// The directory of the agent's locks, which is on the root file system of most hosts.
 const STATE: &str = "/var/lib/ha-agent";
+
+/// The parent of the member's data directory.
+const DATA: &str = "/var/lib/etcd";
 
 #[test]
 fn repairs_member_while_other_disk_is_unwritable() {
@@ -32,4 +36,34 @@ fn repairs_member_while_other_disk_is_unwritable() {
     repairs("read-only");
     on.lab.ssh(2, &format!("mount -o remount,rw {STATE}"));
     on.at.apply_until_clean();
+}
+
+#[test]
+#[ignore = "a minute: run by `make soak`"]
+fn repairs_member_while_other_data_disk_is_unwritable() {
+    let Some(on) = &Cluster::new(Engine::Terraform, 3) else { return };
+    on.lab.small_disk(2, DATA, 1024);
+    on.spec(VERSION, &ABC, "");
+    on.at.apply();
+    let members = on.etcdctl(0, &["member", "list"]);
+    let repairs = |condition: &str| {
+        let cause = format!("etcd-prod.service on c exits because its disk is {condition}");
+        on.lab.ssh(2, "systemctl start --no-block etcd-prod");
+        until(&cause, || on.at.status().has(&cause).then_some(()));
+        on.lab.ssh(0, "systemctl stop etcd-prod");
+        on.at.apply().prints(&cause);
+        on.etcdctl(0, &["put", "repaired", condition]);
+        on.at.plan_is_empty();
+        on.lab.ssh(2, "systemctl stop etcd-prod");
+    };
+    // A member that starts allocates the next file of its log.
+    on.lab.ssh(2, &format!("systemctl stop etcd-prod && rm -f {DATA}/prod/member/wal/*.tmp"));
+    on.lab.fill(2, DATA);
+    repairs("full");
+    on.lab.free(2, DATA);
+    on.lab.ssh(2, &format!("mount -o remount,ro {DATA}"));
+    repairs("read-only");
+    on.lab.ssh(2, &format!("mount -o remount,rw {DATA}"));
+    on.at.apply_until_clean();
+    assert_eq!(on.etcdctl(2, &["member", "list"]), members, "a member was rebuilt");
 }

@@ -1,7 +1,8 @@
-//! Tests of ordinary mishaps: a lost state, a create that is given up, and a disk that cannot be written.
+//! Tests of ordinary mishaps: a lost state, a create that is given up, a disk that cannot be written, and slow hosts.
 
 mod full_disk;
 mod imports;
+mod slow_hosts;
 mod unfinished;
 
 use harness::lab::nodes::pool;

@@ -66,8 +66,7 @@ fn survives_or_explains_noisy_login() {
     lab.ssh(0, "umount /usr/local/lib");
 
     lab.small_disk(0, "/usr/local/lib", 1);
-    let printed =
-        fails(&to(), false, "the agent cannot be installed: the binary cannot be written");
+    let printed = fails(&to(), false, "the agent cannot be installed: its disk is full");
     assert!(printed.contains("No space left on device"), "{printed}");
     assert_eq!(lab.ssh(0, &format!("find {AGENT_DIRECTORY} -type f")), "", "something was left");
     lab.ssh(0, "umount /usr/local/lib");

@@ -52,6 +52,8 @@ pub struct Exit {
     pub line: String,
     /// The log shows that the member's data is damaged, and shows no lack of space or memory.
     pub is_damage: bool,
+    /// The member's disk is full or read-only.
+    pub is_disk_unwritable: bool,
 }
 
 impl Exit {
@@ -69,7 +71,11 @@ impl Exit {
         let is_truncated = line.contains("SIGBUS") && messages().any(|it| it.contains("/bbolt"));
         let is_recognised = is_truncated || DAMAGE.iter().any(|it| line.contains(it));
         let is_exhausted = messages().any(|it| Fault::of_exhaustion(it).is_some());
-        Some(Self { line: decisive_line(log)?, is_damage: is_recognised && !is_exhausted })
+        Some(Self {
+            line: decisive_line(log)?,
+            is_damage: is_recognised && !is_exhausted,
+            is_disk_unwritable: Fault::of_exhaustion(&line) == Some(Fault::OutOfDisk),
+        })
     }
 }
 

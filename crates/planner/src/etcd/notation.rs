@@ -141,7 +141,7 @@ impl Machine {
 
     fn exits(&mut self, line: &str, is_damage: bool) {
         self.run(Unit::Stuck);
-        self.facts.exit = Some(Exit { line: line.to_owned(), is_damage });
+        self.facts.exit = Some(Exit { line: line.to_owned(), is_damage, ..Exit::default() });
     }
 
     fn status(&mut self, edit: fn(&mut Status)) {
@@ -207,6 +207,10 @@ const MACHINE: &Words<Machine> = &[
     // Members that exit at every start.
     ("damaged", |it| it.exits("walpb: crc mismatch", true)),
     ("exiting", |it| it.exits("flag provided but not defined: -x", false)),
+    ("out of disk", |it| {
+        it.run(Unit::Stuck);
+        it.facts.exit = Some(Exit { is_disk_unwritable: true, ..Exit::default() });
+    }),
     ("files of root", |it| it.facts.misowned = Some("/var/lib/etcd/prod/member".to_owned())),
     ("100 MiB free", |it| it.facts.free_space = Some(100 << 20)),
     ("an earlier damage", |it| it.facts.exit = Some(Exit { is_damage: true, ..Exit::default() })),

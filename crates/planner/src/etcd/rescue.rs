@@ -220,9 +220,16 @@ fn restart(view: &View) -> PhaseResult {
         let (name, address) = ((*name).clone(), placement.address);
         return Some(Next::Refuse(Refusal::AddressGone { name, address }));
     }
-    let degraded: Vec<_> =
+    let mut degraded: Vec<_> =
         member_views.iter().filter_map(|it| Some((it.name, it.facts?))).collect();
+    degraded.retain(|(_, facts)| !waits_for_disk(facts));
     start(view, &degraded)
+}
+
+/// Returns true if the member keeps exiting because it cannot write to its disk. No step repairs that, so the run continues as it would
+/// with a dead host. systemd starts the member once the disk works.
+fn waits_for_disk(facts: &Facts) -> bool {
+    facts.unit == Unit::Stuck && facts.exit.as_ref().is_some_and(|exit| exit.is_disk_unwritable)
 }
 
 /// Starts or waits for the unhealthy members that hold data, after renewing any rejected certificates. Touches nothing else.

@@ -56,7 +56,7 @@ pub struct Topology {
     pub working: BTreeSet<String>,
     /// The servers of the layer below. The resource needs one of them.
     pub upstream: BTreeSet<SocketAddr>,
-    /// The machines that have answered a connection from one of the hosts.
+    /// The machines that are known to run, because they have answered one of the hosts or the provider.
     pub reached: BTreeSet<IpAddr>,
 }
 

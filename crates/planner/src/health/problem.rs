@@ -54,6 +54,8 @@ pub enum Fault {
     NotReady(Vec<String>),
     /// The process exits because a disk is full.
     OutOfDisk,
+    /// The process exits because the disk with its data is read-only.
+    ReadOnlyDisk,
     /// The process exits, or is killed, for lack of memory.
     OutOfMemory,
     /// The service cannot reach something that it depends on.
@@ -194,6 +196,7 @@ impl Fault {
             Self::NoAnswer => "does not answer",
             Self::NotReady(_) => "is not ready",
             Self::OutOfDisk => "exits because its disk is full",
+            Self::ReadOnlyDisk => "exits because its disk is read-only",
             Self::OutOfMemory => "exits for lack of memory",
             Self::CutOff { from, .. } => return format!("cannot reach {from}"),
             Self::Unreached { peer, .. } => {
@@ -238,6 +241,11 @@ impl Fault {
         )
     }
 
+    /// Returns true if the process exits because it cannot write to a disk.
+    pub fn is_about_disk(&self) -> bool {
+        matches!(self, Self::OutOfDisk | Self::ReadOnlyDisk)
+    }
+
     /// Returns true if the fault says that something else, on which the service depends, does not work.
     pub fn is_about_dependency(&self) -> bool {
         matches!(
@@ -262,6 +270,9 @@ impl Fault {
             }
             Self::OutOfDisk | Self::DiskNearlyFull { .. } => {
                 "Free space on that disk, or enlarge it. `df -h` on the host shows the usage.".to_owned()
+            }
+            Self::ReadOnlyDisk => {
+                "Look for disk errors with `dmesg` on that host. Repair the file system and mount it for writing, or replace the host.".to_owned()
             }
             Self::OutOfMemory => "Free memory on that host, or add more memory.".to_owned(),
             Self::CutOff { .. } | Self::Unreached { .. } => {

@@ -111,7 +111,7 @@ fn blames_only_the_host_that_lost_power() {
 #[test]
 fn advises_against_replacing_host_whose_login_fails() {
     let found = Cluster::healthy().unchecked('c').shows(&["c cannot be checked"], "..U ..U ...");
-    assert!(found.causes[0].action.contains("Other hosts still reach c"));
+    assert!(found.causes[0].action.contains("Connections still reach c"));
 }
 
 #[test]

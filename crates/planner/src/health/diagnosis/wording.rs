@@ -35,7 +35,7 @@ impl Machine {
             Self::Running => (
                 "",
                 format!(
-                    "Correct the problem above. Other hosts still reach {hosts}, so no machine has to be replaced."
+                    "Correct the problem above. Connections still reach {hosts}, so no machine has to be replaced."
                 ),
             ),
             Self::Unknown => ("", format!("Correct the problem above. {replace}")),
