@@ -268,6 +268,11 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
         check(it, config, &it.layout.program_files().vrrp(), Program::Keepalived, &["-t", "-f"])
             .await?;
     }
+    let facts = &it.observation.facts;
+    if facts.moves_vrrp && facts.keepalived == Keepalived::Stopped {
+        // After a reboot, this node would run VRRP on the new network, where it cannot hear a holder that has not moved yet.
+        host.service(Action::Disable, &it.layout.keepalived_unit()).await?;
+    }
     host.make_directory("/etc/systemd/system", 0o755, ("", ""), true).await?;
     for file in wanted.files() {
         host.put(file.clone()).await?;

@@ -91,5 +91,6 @@ mod tests {
         let servers: Vec<_> =
             status.servers.iter().map(|(name, it)| (&**name, &*it.state)).collect();
         assert_eq!(servers, [("a", "UP"), ("b", "DOWN")]);
+        assert!(nginx::Status::parse("HTTP/1.0 200 OK\r\n\r\n").is_none());
     }
 }

@@ -12,6 +12,7 @@ use harness::release::{self, Release};
 
 use super::faults::FAILOVER;
 use super::front::Front;
+use crate::running_apply::{during, kill_provider};
 
 const NODES: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
 const VIRTUAL_IP: &str = "192.0.2.100";
@@ -108,6 +109,18 @@ fn updates_release_without_second_holder() {
             on.at.run(&["apply", "-auto-approve"]);
             assert!(config().contains("interface host1"));
             inside(&on, standby, "nft delete table ip wall");
+
+            // The update is killed before it reaches the holder. Then both standbys start their units, as they would after a reboot.
+            on.lab.ssh(standby, "systemctl stop keepalived-api");
+            let running = during(&on.at, &format!("write the configuration on {}", NODES[holder].0));
+            kill_provider(&running);
+            running.end();
+            for host in (0..NODES.len()).filter(|host| *host != holder) {
+                on.lab.ssh(host, "grep track_interface /etc/balancer-api/keepalived.conf");
+                on.lab.ssh(host, "systemctl start multi-user.target");
+            }
+            sleep(FAILOVER);
+
             on.apply_until_clean("update");
             sleep(Duration::from_secs(3));
         });
