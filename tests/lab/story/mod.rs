@@ -18,7 +18,7 @@ use std::{env, fs};
 use harness::engine::Engine;
 use harness::guide::RECIPIENT;
 use harness::lab::Lab;
-use harness::lab::clients::{Clients, Lap, Place};
+use harness::lab::clients::{Clients, Lap};
 use harness::lab::cluster::{Cluster, OLDER_PATCH};
 use harness::lab::stacked::Stacked;
 use harness::processes::poll;
@@ -157,7 +157,8 @@ impl Story {
         at.run(&["init"]).succeeds();
         at.apply_until_clean().never_prints("its keys have no backup");
 
-        let clients = Clients::start(&at.path("kubeconfig"), &Place::Outside);
+        // At the full rate, five hosts need more than two cores, and the story would measure the machine.
+        let clients = Clients::start_slowly(&at.path("kubeconfig"));
         let ledger = Client::start_slowly(cluster, &(0..NAMES.len()).collect::<Vec<_>>());
         Self { clients, ledger, on, hosts: vec![0, 1, 2], overrides }
     }

@@ -1,6 +1,7 @@
 // Clients of a Kubernetes API on the real client-go. They measure what users see while a part of the control plane fails.
 //
-// Usage: clients [-server URL | -node NAME] KUBECONFIG. The program prints "ready" once all clients work, and exits if they do not.
+// Usage: clients [-slow] [-server URL | -node NAME] KUBECONFIG. The program prints "ready" once all clients work, and exits if they
+// do not.
 // For an empty line on its standard input, it prints the measurements since the previous one as JSON. For the line "await", it prints
 // an empty line once every client has made progress again, or after a minute.
 package main
@@ -30,19 +31,23 @@ import (
 )
 
 const (
-	writers       = 12
-	informers     = 6
-	writeInterval = time.Second / 3
-	writeLimit    = 10 * time.Second
-	startLimit    = 5 * time.Minute
+	writers    = 12
+	informers  = 6
+	writeLimit = 10 * time.Second
+	startLimit = 5 * time.Minute
 	// The probes of the controllers repeat a request after this time, so that they measure the controller and not their own request.
 	probeLimit = time.Second
-	probePause = 100 * time.Millisecond
 
 	core        = "/api/v1/namespaces/default/"
 	rbac        = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/"
 	deployments = "/apis/apps/v1/namespaces/default/deployments"
 	containers  = `"containers":[{"name":"none","image":"none.invalid/none"}]`
+)
+
+// The pauses between two requests of a client.
+var (
+	writeInterval = time.Second / 3
+	probePause    = 100 * time.Millisecond
 )
 
 // An API server has its own connection to etcd for each kind, so the writers use several.
@@ -60,8 +65,12 @@ var kinds = []struct{ path, fields string }{
 func main() {
 	server := flag.String("server", "", "run only informers and a few writers, and connect them to this URL")
 	node := flag.String("node", "", "only probe the kubelet of this node")
+	isSlow := flag.Bool("slow", false, "write once a second, and probe the controllers twice a second")
 	if flag.Parse(); flag.NArg() != 1 {
-		log.Fatal("usage: clients [-server URL | -node NAME] KUBECONFIG")
+		log.Fatal("usage: clients [-slow] [-server URL | -node NAME] KUBECONFIG")
+	}
+	if *isSlow {
+		writeInterval, probePause = time.Second, time.Second/2
 	}
 	config, err := clientcmd.BuildConfigFromFlags(*server, flag.Arg(0))
 	if err != nil {

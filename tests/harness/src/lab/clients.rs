@@ -61,6 +61,15 @@ pub struct Pauses {
 impl Clients {
     /// Starts the clients, and waits until all of them work.
     pub fn start(kubeconfig: &Path, place: &Place) -> Self {
+        Self::start_with(kubeconfig, place, &[])
+    }
+
+    /// Starts the same clients on this machine, with a third of the writes. Their pauses are accurate only to a second.
+    pub fn start_slowly(kubeconfig: &Path) -> Self {
+        Self::start_with(kubeconfig, &Place::Outside, &["-slow"])
+    }
+
+    fn start_with(kubeconfig: &Path, place: &Place, options: &[&str]) -> Self {
         let program = run(&paths::script("lab-clients"), &[]).unwrap();
         let mut command =
             Command::new(if matches!(place, Place::Pod(_)) { "nsenter" } else { program.trim() });
@@ -74,7 +83,7 @@ impl Clients {
             ]),
             Place::Kubelet(node) => command.args(["-node", node]),
         };
-        command.arg(kubeconfig).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.args(options).arg(kubeconfig).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().unwrap();
         let output = BufReader::new(process.stdout.take().unwrap());
         let mut clients = Self { process, output };
