@@ -56,9 +56,12 @@ fn repairs_member_while_other_data_disk_is_unwritable() {
         on.at.plan_is_empty();
         on.lab.ssh(2, "systemctl stop etcd-prod");
     };
-    // A member that starts allocates the next file of its log.
-    on.lab.ssh(2, &format!("systemctl stop etcd-prod && rm -f {DATA}/prod/member/wal/*.tmp"));
+    on.lab.ssh(2, "systemctl stop etcd-prod");
     on.lab.fill(2, DATA);
+    // The member exits only once its database has to grow.
+    for key in ["one", "two", "three"] {
+        on.etcdctl(0, &["put", key, &"x".repeat(120_000)]);
+    }
     repairs("full");
     on.lab.free(2, DATA);
     on.lab.ssh(2, &format!("mount -o remount,ro {DATA}"));
