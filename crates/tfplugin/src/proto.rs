@@ -8,7 +8,7 @@
     reason = "generated code, documented in the .proto files"
 )]
 
-/// Terraform plugin protocol 6.
+/// Terraform plugin protocol 6. Its messages gain fields with the published protocol, so build them with `..Default::default()`.
 pub mod tfplugin6 {
     tonic::include_proto!("tfplugin6");
 }

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 /// The deadline of an operation, and the token that is cancelled when the user interrupts it.
@@ -11,6 +12,8 @@ pub struct Context {
     cancelled: CancellationToken,
     deadline: Instant,
     is_replacement: bool,
+    /// The private data from the first plan of the replacement.
+    pub(crate) replaced_private: Bytes,
 }
 
 impl Context {
@@ -19,7 +22,7 @@ impl Context {
         let now = Instant::now();
         // A very large limit would overflow `Instant`, so it is capped at one year.
         let deadline = now + limit.min(Duration::from_hours(365 * 24));
-        Self { cancelled, deadline, is_replacement: false }
+        Self { cancelled, deadline, is_replacement: false, replaced_private: Bytes::new() }
     }
 
     /// Marks the operation as the plan of the object that replaces an existing one.

@@ -5,8 +5,8 @@ use std::future::Future;
 use std::sync::Arc;
 
 use super::{
-    AnyDataSource, AnyEphemeral, AnyResource, Context, DataSource, Ephemeral, Resource,
-    erase_data_source, erase_ephemeral, erase_resource,
+    Action, AnyAction, AnyDataSource, AnyEphemeral, AnyResource, Context, DataSource, Ephemeral,
+    Resource, erase_action, erase_data_source, erase_ephemeral, erase_resource,
 };
 use crate::diagnostics::Diagnostics;
 use crate::model::Model;
@@ -45,14 +45,19 @@ pub struct Registry<P: Provider> {
     pub resources: BTreeMap<&'static str, Arc<dyn AnyResource<P::Client>>>,
     pub(crate) data_sources: BTreeMap<&'static str, Arc<dyn AnyDataSource<P::Client>>>,
     pub(crate) ephemerals: BTreeMap<&'static str, Arc<dyn AnyEphemeral<P::Client>>>,
+    pub(crate) actions: BTreeMap<&'static str, Arc<dyn AnyAction<P::Client>>>,
 }
 
 impl<P: Provider> Registry<P> {
     /// Creates a registry with no types.
     pub fn new(provider: P) -> Self {
-        let (resources, data_sources, ephemerals) =
-            (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self { provider, resources, data_sources, ephemerals }
+        Self {
+            provider,
+            resources: BTreeMap::new(),
+            data_sources: BTreeMap::new(),
+            ephemerals: BTreeMap::new(),
+            actions: BTreeMap::new(),
+        }
     }
 
     /// Registers a resource.
@@ -76,6 +81,13 @@ impl<P: Provider> Registry<P> {
         self
     }
 
+    /// Registers an action.
+    #[must_use]
+    pub fn action<A: Action<Provider = P>>(mut self, action: A) -> Self {
+        self.actions.insert(A::NAME, erase_action(action));
+        self
+    }
+
     /// Returns all mistakes in all schemas, each with a label for its schema, such as `resource ha_dns_record`. A provider's tests
     /// should assert that the list is empty.
     pub fn flaws(&self) -> Vec<(String, Flaw)> {
@@ -95,6 +107,9 @@ impl<P: Provider> Registry<P> {
         }
         for (name, ephemeral) in &self.ephemerals {
             found(format!("ephemeral resource {name}"), ephemeral.schema().flaws());
+        }
+        for (name, action) in &self.actions {
+            found(format!("action {name}"), action.schema().flaws());
         }
         flaws
     }

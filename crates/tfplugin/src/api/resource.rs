@@ -23,6 +23,11 @@ pub trait Resource: Send + Sync + Sized + 'static {
     /// True if the steps that [`Resource::plan`] lists include all restarts. A step for each changed attribute that
     /// [`restarts`](crate::schema::Rules::restarts) something is then added only to a plan without steps.
     const LISTS_RESTARTS: bool = false;
+    /// True if the private data that a plan with [`Planning::replace`] has produced reaches the delete of that replacement.
+    ///
+    /// Terraform plans a replacement twice, as an update and as a create, and passes the private data of the second plan to the delete.
+    /// With this setting, the second plan starts from the data of the first.
+    const PASSES_PRIVATE_TO_REPLACEMENT: bool = false;
     /// The schema version of the stored object. Increase it when old states need [`Resource::upgrade`].
     const VERSION: i64 = 0;
     /// The version of the stored identity.

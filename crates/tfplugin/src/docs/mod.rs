@@ -28,7 +28,7 @@ pub struct Page {
     pub text: String,
 }
 
-/// Generates all pages of a provider: the index, then resources, data sources and ephemeral resources, each sorted by name.
+/// Generates all pages of a provider: the index, then resources, data sources, ephemeral resources and actions, each sorted by name.
 ///
 /// `provider` is the short name that prefixes all type names, such as `ha`. `example` is called with the path of each example file that
 /// a page can include, and returns its text. The paths include `examples/provider/provider.tf` and, for a resource, `resource.tf`,
@@ -60,7 +60,7 @@ fn index<'a>(provider: &'a str, block: &'a Schema) -> Subject<'a> {
     Subject { kind: Kind::Provider, name: provider, schema: block, identity: None }
 }
 
-/// Lists the provider's types: resources, then data sources and ephemeral resources, each sorted by name.
+/// Lists the provider's types: resources, then data sources, ephemeral resources and actions, each sorted by name.
 fn served<P: Provider>(registry: &Registry<P>) -> Vec<Subject<'_>> {
     let resources = registry.resources.iter().map(|(name, it)| Subject {
         kind: Kind::Resource,
@@ -80,5 +80,11 @@ fn served<P: Provider>(registry: &Registry<P>) -> Vec<Subject<'_>> {
         schema: it.schema(),
         identity: None,
     });
-    resources.chain(data_sources).chain(ephemerals).collect()
+    let actions = registry.actions.iter().map(|(name, it)| Subject {
+        kind: Kind::Action,
+        name,
+        schema: it.schema(),
+        identity: None,
+    });
+    resources.chain(data_sources).chain(ephemerals).chain(actions).collect()
 }

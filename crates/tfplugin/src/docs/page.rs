@@ -13,6 +13,7 @@ pub(super) enum Kind {
     Resource,
     DataSource,
     Ephemeral,
+    Action,
 }
 
 /// The provider or type that a page documents.
@@ -33,6 +34,7 @@ impl Kind {
             Self::Resource => "Resource",
             Self::DataSource => "Data Source",
             Self::Ephemeral => "Ephemeral Resource",
+            Self::Action => "Action",
         }
     }
 
@@ -42,6 +44,7 @@ impl Kind {
             Self::Resource => "resources",
             Self::DataSource => "data-sources",
             Self::Ephemeral => "ephemeral-resources",
+            Self::Action => "actions",
         }
     }
 
@@ -51,12 +54,13 @@ impl Kind {
             Self::Resource => "resource.tf",
             Self::DataSource => "data-source.tf",
             Self::Ephemeral => "ephemeral-resource.tf",
+            Self::Action => "action.tf",
         }
     }
 }
 
 impl Subject<'_> {
-    /// Renders the page of a resource, data source or ephemeral resource.
+    /// Renders the page of a resource, data source, ephemeral resource or action.
     pub(super) fn page(&self, provider: &str, example: Example<'_>) -> Page {
         let (name, title) = (self.name, self.kind.title());
         let stem = name.strip_prefix(provider).and_then(|it| it.strip_prefix('_')).unwrap_or(name);
@@ -68,8 +72,10 @@ impl Subject<'_> {
             format!("# {name} ({title})\n"),
             paragraph(&self.schema.description),
         ];
-        if self.kind == Kind::Ephemeral {
-            parts.push(format!("> **Note:** {EPHEMERAL}\n"));
+        match self.kind {
+            Kind::Ephemeral => parts.push(format!("> **Note:** {EPHEMERAL}\n")),
+            Kind::Action => parts.push(format!("> **Note:** {ACTION}\n")),
+            Kind::Provider | Kind::Resource | Kind::DataSource => {}
         }
         parts.extend(shown(self.kind.example()).map(|it| usage(&it)));
         parts.push(self.reference());
@@ -143,6 +149,7 @@ impl Subject<'_> {
 }
 
 const EPHEMERAL: &str = "Ephemeral resources need Terraform 1.10 or OpenTofu 1.11.";
+const ACTION: &str = "Actions need Terraform 1.14. Older versions cannot parse an `action` block.";
 const BY_ID: &str =
     "An `import` block identifies an existing object by its ID (Terraform 1.5, OpenTofu 1.6):";
 const BY_COMMAND: &str =

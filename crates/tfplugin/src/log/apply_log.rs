@@ -48,9 +48,13 @@ impl ApplyLog {
         *metadata.level() <= Level::INFO && filter.is_ours(metadata.target())
     }
 
-    /// Adds a line if it is about an apply. Never waits for the disk, and never fails.
+    /// Adds a line if it is about an apply or an action. Never waits for the disk, and never fails.
     pub(super) fn push(&self, line: &Line) {
-        if line.fields.get("tf_rpc").is_none_or(|it| it != "ApplyResourceChange") {
+        if line
+            .fields
+            .get("tf_rpc")
+            .is_none_or(|it| it != "ApplyResourceChange" && it != "InvokeAction")
+        {
             return;
         }
         if let Some(writer) = self.writer.get_or_init(|| self.start(line.at)) {

@@ -1,6 +1,7 @@
 //! The RPCs of the plugin protocol. Each decodes the request, calls the traits in [`api`](super::api), checks the result with the gate,
 //! and encodes the response.
 
+mod action;
 mod apply;
 mod data;
 mod ephemeral;

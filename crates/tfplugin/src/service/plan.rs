@@ -94,6 +94,7 @@ impl<P: Provider> Shared<P> {
         let mut context = self.context(schema, &proposed, Operation::Read);
         if before.is_none() && !prior.private.is_empty() {
             context = context.replacing();
+            context.replaced_private = prior.private.clone();
         }
         let mut made = resource.plan(&client, config, before, &proposed, &context).await;
         diags.extend(std::mem::take(&mut made.diags));

@@ -71,7 +71,7 @@ impl<P: Provider> Shared<P> {
 
 /// Runs the schema's checks, then the type's own `validate`. Deprecations are reported only here, because Terraform validates in every
 /// run.
-fn validated(
+pub(super) fn validated(
     config: Option<&DynamicValue>,
     schema: &Schema,
     validate: impl FnOnce(&Datum) -> Diagnostics,

@@ -6,28 +6,33 @@ use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use tokio::sync::mpsc;
+use tonic::codegen::BoxStream;
+use tonic::codegen::tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status};
 use tracing::field::Empty;
 use tracing::{Instrument, debug, error, error_span};
 
-use super::{Service, Shared, TOKEN, apply, plan, read};
-use crate::api::Provider;
+use super::{Service, Shared, TOKEN, action, apply, plan, read};
+use crate::api::{Progress, Provider};
 use crate::diagnostics::{Diagnostic, Diagnostics};
 use crate::isolate::{Panicked, isolate};
 use crate::proto::tfplugin6::{self as pb, provider_server};
 
 impl<P: Provider> Service<P> {
-    /// Runs one call to completion, even if the client cancels it or disconnects.
-    async fn call<T, F>(
+    /// Runs one call to completion, even if the client cancels it or disconnects. The returned future does not borrow the service.
+    fn call<T, F, Work, OnPanic>(
         &self,
         rpc: &'static str,
         type_name: &str,
-        work: impl FnOnce(Arc<Shared<P>>) -> F,
-        on_panic: impl FnOnce(Diagnostics) -> T,
-    ) -> Result<Response<T>, Status>
+        work: Work,
+        on_panic: OnPanic,
+    ) -> impl Future<Output = Answer<T>> + use<P, T, F, Work, OnPanic>
     where
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
+        Work: FnOnce(Arc<Shared<P>>) -> F,
+        OnPanic: FnOnce(Diagnostics) -> T,
     {
         static CALLS: AtomicU64 = AtomicU64::new(1);
         let number = CALLS.fetch_add(1, Ordering::Relaxed);
@@ -52,7 +57,6 @@ impl<P: Provider> Service<P> {
             Ok(Response::new(answer))
         }
         .instrument(span)
-        .await
     }
 }
 
@@ -283,6 +287,52 @@ impl<P: Provider> provider_server::Provider for Service<P> {
         let work = |shared: Arc<Shared<P>>| shared.close(request);
         let answer = only_diagnostics!(close_ephemeral_resource);
         self.call("CloseEphemeralResource", &name, work, answer).await
+    }
+
+    async fn validate_action_config(
+        &self,
+        request: Request<pb::validate_action_config::Request>,
+    ) -> Answer<pb::validate_action_config::Response> {
+        let request = request.into_inner();
+        let name = request.action_type.clone();
+        let answer = only_diagnostics!(validate_action_config);
+        let work = |shared: Arc<Shared<P>>| async move { answer(shared.validate_action(&request)) };
+        self.call("ValidateActionConfig", &name, work, answer).await
+    }
+
+    async fn plan_action(
+        &self,
+        request: Request<pb::plan_action::Request>,
+    ) -> Answer<pb::plan_action::Response> {
+        let request = request.into_inner();
+        let name = request.action_type.clone();
+        let answer = only_diagnostics!(plan_action);
+        let work =
+            |shared: Arc<Shared<P>>| async move { answer(shared.plan_action(&request).await) };
+        self.call("PlanAction", &name, work, answer).await
+    }
+
+    async fn invoke_action(
+        &self,
+        request: Request<pb::invoke_action::Request>,
+    ) -> Answer<BoxStream<pb::invoke_action::Event>> {
+        let request = request.into_inner();
+        let name = request.action_type.clone();
+        // Sending fails only if the client has stopped listening, which does not stop the action.
+        let (events, received) = mpsc::unbounded_channel();
+        // The stream must end with the action, even if the action keeps its `Progress`.
+        let lines = events.downgrade();
+        let progress = Progress::new(move |message| {
+            if let Some(lines) = lines.upgrade() {
+                let _ = lines.send(Ok(action::progress_event(message)));
+            }
+        });
+        let work = move |shared: Arc<Shared<P>>| shared.invoke_action(request, progress);
+        let call = self.call("InvokeAction", &name, work, |diags| diags);
+        tokio::spawn(async move {
+            let _ = events.send(call.await.map(|diags| action::completed_event(diags.get_ref())));
+        });
+        Ok(Response::new(Box::pin(UnboundedReceiverStream::new(received))))
     }
 
     async fn get_functions(

@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use super::Shared;
 use crate::api::Provider;
 use crate::proto::tfplugin6::{
-    Schema, ServerCapabilities, get_metadata, get_provider_schema, get_resource_identity_schemas,
+    ActionSchema, Schema, ServerCapabilities, get_metadata, get_provider_schema,
+    get_resource_identity_schemas,
 };
 
 const CAPABILITIES: ServerCapabilities = ServerCapabilities {
@@ -23,7 +24,11 @@ impl<P: Provider> Shared<P> {
         let resources = registry.resources.iter();
         let data_sources = registry.data_sources.iter();
         let ephemerals = registry.ephemerals.iter();
+        let actions = registry.actions.iter().map(|(name, action)| {
+            ((*name).to_owned(), ActionSchema { schema: Some(action.schema().to_proto()) })
+        });
         get_provider_schema::Response {
+            action_schemas: actions.collect(),
             provider: Some(self.provider_schema.to_proto()),
             resource_schemas: resources.map(|(k, it)| named(k, it.schema().to_proto())).collect(),
             data_source_schemas: data_sources
@@ -38,13 +43,17 @@ impl<P: Provider> Shared<P> {
     }
 
     pub(super) fn metadata(&self) -> get_metadata::Response {
-        use get_metadata::{DataSourceMetadata, EphemeralMetadata, ResourceMetadata};
+        use get_metadata::{
+            ActionMetadata, DataSourceMetadata, EphemeralMetadata, ResourceMetadata,
+        };
         let registry = &self.registry;
         let name = |it: &&'static str| (*it).to_owned();
         let resources = registry.resources.keys().map(name);
         let data_sources = registry.data_sources.keys().map(name);
         let ephemerals = registry.ephemerals.keys().map(name);
+        let actions = registry.actions.keys().map(name);
         get_metadata::Response {
+            actions: actions.map(|type_name| ActionMetadata { type_name }).collect(),
             server_capabilities: Some(CAPABILITIES),
             resources: resources.map(|type_name| ResourceMetadata { type_name }).collect(),
             data_sources: data_sources.map(|type_name| DataSourceMetadata { type_name }).collect(),

@@ -1,6 +1,7 @@
 //! Type-erased versions of the API traits, with values as [`Datum`] and private data as bytes. This thin adapter lets the service be
 //! compiled once instead of once per resource.
 
+mod action;
 mod data_source;
 mod ephemeral;
 mod resource;
@@ -10,6 +11,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use serde_json::error::Category;
 
+pub(crate) use self::action::{AnyAction, erase_action};
 pub(crate) use self::data_source::{AnyDataSource, erase_data_source};
 pub(crate) use self::ephemeral::{AnyEphemeral, erase_ephemeral};
 pub use self::resource::{AnyResource, erase_resource};

@@ -112,7 +112,13 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
         let unchanged = prior.map(|it| it.private.clone()).unwrap_or_default();
         let prior = or_return!(prior.map(object::<R>).transpose(), stopped);
         let model = or_return!(decode(planned), stopped);
-        let private = prior.as_ref().map(|it| it.private.clone()).unwrap_or_default();
+        let private = match &prior {
+            Some(prior) => prior.private.clone(),
+            None if R::PASSES_PRIVATE_TO_REPLACEMENT => {
+                or_return!(stored_private(&context.replaced_private), stopped)
+            }
+            None => R::Private::default(),
+        };
         let (replace, steps) = (Vec::new(), Vec::new());
         let mut change = Planning { config, prior, planned: model, private, replace, steps };
         let mut diags = self.inner.plan(client, &mut change, context).await;
