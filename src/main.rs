@@ -1,11 +1,12 @@
 //! The provider binary, started by Terraform or OpenTofu.
 
+use std::env;
 use std::process::ExitCode;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
-use terraform_provider_ha::commands::{abandon, migrate, status, support};
+use terraform_provider_ha::commands;
 use terraform_provider_ha::resources::registry;
-use tfplugin::serve::{About, Command, run_with_commands};
+use tfplugin::serve::{About, run};
 use tfplugin::service::Service;
 
 const ABOUT: About = About {
@@ -13,30 +14,6 @@ const ABOUT: About = About {
     name: "ha",
     version: env!("CARGO_PKG_VERSION"),
     crates: &["terraform_provider_ha", "clients", "host"],
-};
-
-const STATUS: Command = Command {
-    name: "status",
-    help: "say whether the API answers, what has failed and what to do; exits with 1 for any problem; takes --json and names",
-    run: status::run,
-};
-
-const SUPPORT: Command = Command {
-    name: "support",
-    help: "write versions, units, logs and status of all hosts into an archive, without secrets",
-    run: support::run,
-};
-
-const MIGRATE: Command = Command {
-    name: "migrate",
-    help: "read a kubeadm cluster, and write the configuration that takes it over; see migrate --help",
-    run: migrate::run,
-};
-
-const ABANDON: Command = Command {
-    name: "abandon",
-    help: "list the creates that have stopped halfway, or remove the one with this ID from its hosts",
-    run: abandon::run,
 };
 
 /// `OPEN_MAX` of macOS, above which it may refuse a limit of open files.
@@ -55,7 +32,7 @@ fn raise_open_file_limit() {
 
 fn main() -> ExitCode {
     raise_open_file_limit();
-    run_with_commands(&ABOUT, &[STATUS, SUPPORT, MIGRATE, ABANDON], |lifecycle| {
-        Service::new(registry(), lifecycle)
-    })
+    let is_plugin = env::args_os().len() == 1 && env::var_os("TF_PLUGIN_MAGIC_COOKIE").is_some();
+    let exit_code = if is_plugin { None } else { commands::run(env::args_os()) };
+    exit_code.unwrap_or_else(|| run(&ABOUT, |lifecycle| Service::new(registry(), lifecycle)))
 }

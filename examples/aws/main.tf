@@ -37,7 +37,13 @@ locals {
   workers       = setsubtract(keys(var.machines), local.control_plane)
 
   # A replaced instance keeps its addresses, so only `instance_id` tells the provider that the machine is new.
-  hosts = { for name, instance in aws_instance.this : name => { address = aws_eip.this[name].public_ip, instance_id = instance.id } }
+  hosts = {
+    for name, instance in aws_instance.this : name => {
+      address     = aws_eip.this[name].public_ip
+      instance_id = instance.id
+      zone        = "${var.region}${var.machines[name].zone}"
+    }
+  }
 }
 
 module "control_plane" {
@@ -51,6 +57,9 @@ module "control_plane" {
   nodes                  = { for name in local.workers : name => local.hosts[name] }
   addresses              = { for name, interface in aws_network_interface.this : name => interface.private_ip }
   control_plane_as_nodes = true
+
+  # A machine is drained and hands over its work before Terraform destroys it.
+  prepare_machine_destroy = true
 
   # Kubelets connect to the endpoint, so nodes wait until the load balancer forwards their connections.
   endpoint = "${aws_route53_record.api.name}:6443"

@@ -25,6 +25,7 @@ provider "ha" {
     user             = var.ssh_user
     private_key_file = var.ssh_private_key_file
     known_hosts_file = var.ssh_known_hosts_file
+    bastions         = var.bastion == null ? null : [{ address = var.bastion }]
   }
 
   artifacts = { directory = var.artifacts_directory }
@@ -79,11 +80,15 @@ resource "ha_kubeconfig_file" "admin" {
 ephemeral "ha_kubeconfig" "helm" {
   cluster = module.control_plane.cluster
   ttl     = "4h"
+
+  # Behind a bastion, Helm reaches the API through the SSH connections too.
+  tunnel = var.bastion != null
 }
 
 provider "helm" {
   kubernetes = {
     host                   = ephemeral.ha_kubeconfig.helm.host
+    tls_server_name        = ephemeral.ha_kubeconfig.helm.tls_server_name
     cluster_ca_certificate = ephemeral.ha_kubeconfig.helm.cluster_ca_certificate
     client_certificate     = ephemeral.ha_kubeconfig.helm.client_certificate
     client_key             = ephemeral.ha_kubeconfig.helm.client_key

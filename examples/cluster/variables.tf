@@ -56,6 +56,12 @@ variable "trust_previous_ca" {
   default     = true
 }
 
+variable "bastion" {
+  description = "Address of an SSH bastion, if this machine can reach neither the hosts nor the API. Default: no bastion."
+  type        = string
+  default     = null
+}
+
 variable "ssh_user" {
   description = "SSH user: root, or a user who can run sudo."
   type        = string

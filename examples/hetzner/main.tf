@@ -41,7 +41,13 @@ locals {
 
   # A replaced server keeps its private address and may get the same public one, so only `instance_id` tells the provider that the
   # machine is new.
-  hosts = { for name, server in hcloud_server.this : name => { address = server.ipv4_address, instance_id = server.id } }
+  hosts = {
+    for name, server in hcloud_server.this : name => {
+      address     = server.ipv4_address
+      instance_id = server.id
+      zone        = var.machines[name].location
+    }
+  }
 
   endpoint = "${var.public_api ? hcloud_load_balancer.api.ipv4 : hcloud_load_balancer_network.api.ip}:6443"
 }
@@ -57,6 +63,9 @@ module "control_plane" {
   nodes                  = { for name in local.workers : name => local.hosts[name] }
   addresses              = { for name, attachment in hcloud_server_network.this : name => attachment.ip }
   control_plane_as_nodes = true
+
+  # A machine is drained and hands over its work before Terraform destroys it.
+  prepare_machine_destroy = true
 
   # Kubelets connect to the endpoint, so nodes wait until the load balancer forwards their connections.
   endpoint            = local.endpoint

@@ -10,6 +10,29 @@ locals {
   cluster_addresses = merge({ for name in local.host_names : name => null }, var.addresses)
 }
 
+# Takes machines out of service before Terraform destroys them. It must not refer to a resource of this module: Terraform would then
+# destroy it too late.
+resource "ha_machines" "this" {
+  count = nonsensitive(sensitive(var.prepare_machine_destroy)) ? 1 : 0
+
+  hosts = var.hosts
+
+  node_pools = {
+    for pool, nodes in local.pool_nodes : pool => {
+      nodes           = { for name, node in nodes : name => node.host }
+      max_unavailable = local.pool_settings[pool].max_unavailable
+      drain           = local.pool_settings[pool].drain
+    }
+  }
+
+  lost_hosts         = var.lost_hosts
+  restore_generation = var.restore == null ? null : var.restore.generation
+  recovery           = var.recover_from != null
+
+  # The resources behind these addresses, such as the attachment to a private network, are destroyed with a machine. They must wait too.
+  depends_on = [var.addresses]
+}
+
 # The etcd cluster.
 
 locals {
@@ -57,6 +80,9 @@ resource "ha_etcd_cluster" "this" {
   deletion_protection = var.deletion_protection
   on_destroy          = var.on_destroy
   timeouts            = var.etcd_timeouts
+
+  # All resources with services depend on etcd, and so on `ha_machines` too.
+  depends_on = [ha_machines.this]
 }
 
 # API servers, controller managers and schedulers.
@@ -453,4 +479,11 @@ data "ha_load_balancer_status" "this" {
   count = length(var.load_balancer_nodes) == 0 ? 0 : 1
 
   load_balancer = sensitive(ha_load_balancer.this[0].access)
+}
+
+locals {
+  zone_tolerances = concat(
+    [data.ha_etcd_status.this.tolerates_zone_failure, data.ha_control_plane_status.this.tolerates_zone_failure],
+    data.ha_load_balancer_status.this[*].tolerates_zone_failure,
+  )
 }

@@ -67,7 +67,7 @@ locals {
 # The nodes of each pool.
 
 locals {
-  host_fields = ["address", "port", "user", "connection", "host_key", "transport", "root", "instance_id"]
+  host_fields = ["address", "port", "user", "connection", "host_key", "transport", "root", "instance_id", "zone"]
   empty_node  = { for key in concat(local.host_fields, ["labels", "taints", "provider_id"]) : key => null }
 
   pool_nodes = {

@@ -105,6 +105,11 @@ output "tolerated_failures" {
   )
 }
 
+output "tolerates_zone_failure" {
+  description = "True if all hosts of any one zone can currently fail without an API outage. Null unless all hosts of etcd, the control plane and the load balancer have a `zone`."
+  value       = anytrue([for it in local.zone_tolerances : it == null]) ? null : alltrue([for it in local.zone_tolerances : it == true])
+}
+
 output "problems" {
   description = "Current problems of etcd, the control plane and the load balancer, one sentence each. Empty if all three are healthy."
   value = distinct(concat(

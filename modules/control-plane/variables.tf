@@ -23,6 +23,7 @@ variable "hosts" {
     transport   = optional(string)
     root        = optional(string)
     instance_id = optional(string)
+    zone        = optional(string)
   }))
 
   validation {
@@ -832,6 +833,7 @@ variable "nodes" {
     transport   = optional(string)
     root        = optional(string)
     instance_id = optional(string)
+    zone        = optional(string)
     labels      = optional(map(string))
     taints      = optional(list(object({ key = string, value = optional(string), effect = string })))
     provider_id = optional(string)
@@ -940,7 +942,7 @@ variable "node_pools" {
 
   validation {
     condition = try(length(setsubtract(flatten([for pool in var.node_pools : [for node in pool.nodes : keys(node)]]), [
-      "address", "port", "user", "connection", "host_key", "transport", "root", "instance_id", "labels", "taints", "provider_id",
+      "address", "port", "user", "connection", "host_key", "transport", "root", "instance_id", "zone", "labels", "taints", "provider_id",
     ])) == 0, true)
     error_message = "A node in `node_pools` has an unknown attribute. Use the fields of `hosts`, and `labels`, `taints` and `provider_id`."
   }
@@ -1021,6 +1023,13 @@ variable "lost_hosts" {
   description = "Names of hosts that are permanently lost. Their replacement, a destroy and a restore do not wait for them."
   type        = set(string)
   default     = []
+  nullable    = false
+}
+
+variable "prepare_machine_destroy" {
+  description = "If true, a machine is checked, drained and taken out of service before Terraform destroys it; see `ha_machines`. That needs its `instance_id`. Switching this on or off disturbs nothing."
+  type        = bool
+  default     = false
   nullable    = false
 }
 

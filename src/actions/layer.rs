@@ -4,7 +4,7 @@ use planner::health::Health;
 use planner::name::ClusterName;
 use tokio::time::Instant;
 
-use super::{backup, control_plane, etcd, load_balancer, node_pool};
+use super::{backup, control_plane, etcd, load_balancer, marks, node_pool};
 use crate::engine::Fleet;
 
 /// A resource that runs services on hosts.
@@ -25,6 +25,13 @@ pub enum Layer {
 impl Layer {
     /// Checks all services on all hosts. A host that has not finished at `by` is reported as unchecked.
     pub async fn check(&self, fleet: &Fleet, by: Instant) -> Health {
+        let (mut health, absent) =
+            tokio::join!(self.check_services(fleet, by), Box::pin(marks::absent(fleet, by)));
+        health.excuse(&absent, &self.main_unit());
+        health
+    }
+
+    async fn check_services(&self, fleet: &Fleet, by: Instant) -> Health {
         // The futures are large, and only one of them is needed.
         match self {
             Self::Etcd(access) => Box::pin(etcd::check(fleet, access, by)).await,
@@ -32,6 +39,15 @@ impl Layer {
             Self::LoadBalancer(name) => Box::pin(load_balancer::check(fleet, name, by)).await,
             Self::Backup(title) => Box::pin(backup::check(fleet, title, by)).await,
             Self::NodePool(name) => Box::pin(node_pool::check(fleet, name, by)).await,
+        }
+    }
+
+    /// Returns the name by which a message refers to all services of the resource on one host.
+    fn main_unit(&self) -> String {
+        match self {
+            Self::LoadBalancer(name) => format!("the load balancer {name}"),
+            Self::NodePool(_) => node_pool::KUBELET.to_owned(),
+            Self::Etcd(_) | Self::ControlPlane(_) | Self::Backup(_) => self.units().swap_remove(0),
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The content and access mode of an existing file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,17 +63,68 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
     }
 }
 
+/// A new file that is written in parts. It appears under its name only when it is complete, and never replaces another file.
+#[derive(Debug)]
+pub struct NewFile {
+    path: PathBuf,
+    temporary: PathBuf,
+    file: File,
+}
+
+impl NewFile {
+    /// Begins to write a file.
+    ///
+    /// # Errors
+    /// The path exists, or its directory cannot be written to.
+    pub fn begin(path: &Path) -> io::Result<Self> {
+        if path.symlink_metadata().is_ok() {
+            return Err(io::Error::new(
+                io::ErrorKind::AlreadyExists,
+                "it exists, and is not overwritten",
+            ));
+        }
+        let temporary = temporary_path(path)?;
+        Ok(Self { path: path.to_owned(), file: open_new(&temporary)?, temporary })
+    }
+
+    /// Adds a part at the end.
+    pub fn append(&mut self, part: &[u8]) -> io::Result<()> {
+        self.file.write_all(part)
+    }
+
+    /// Gives the file its name.
+    pub fn finish(self) -> io::Result<()> {
+        self.file.sync_all()?;
+        fs::hard_link(&self.temporary, &self.path)
+    }
+}
+
+impl Drop for NewFile {
+    fn drop(&mut self) {
+        // A temporary file that stays is hidden, and only its owner can read it.
+        let _ = fs::remove_file(&self.temporary);
+    }
+}
+
+fn temporary_path(path: &Path) -> io::Result<PathBuf> {
+    let mut name = std::ffi::OsString::from(".");
+    name.push(path.file_name().ok_or(io::ErrorKind::InvalidFilename)?);
+    name.push(format!(".new-{}", std::process::id()));
+    Ok(path.with_file_name(name))
+}
+
+fn open_new(path: &Path) -> io::Result<File> {
+    remove_file(path)?;
+    private(OpenOptions::new().write(true).create_new(true)).open(path)
+}
+
 /// Writes a temporary file next to `path`, then calls `put` to move it into place, so that no reader sees partial content.
 fn write_atomically(
     path: &Path,
     produce: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     put: impl FnOnce(&Path) -> io::Result<()>,
 ) -> io::Result<()> {
-    let name = path.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
-    let mut new = std::ffi::OsString::from(".");
-    new.push(name);
-    new.push(format!(".new-{}", std::process::id()));
-    let new = path.with_file_name(new);
+    let new = temporary_path(path)?;
     let written = write(&new, produce).and_then(|()| put(&new));
     if written.is_err() {
         // Ignore a failed cleanup: the error of the write is the one to report.
@@ -83,8 +134,7 @@ fn write_atomically(
 }
 
 fn write(path: &Path, produce: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
-    remove_file(path)?;
-    let mut file = private(OpenOptions::new().write(true).create_new(true)).open(path)?;
+    let mut file = open_new(path)?;
     produce(&mut file)?;
     File::sync_all(&file)
 }

@@ -25,8 +25,9 @@ pub mod local_file;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a program knows since when it runs")]
 pub(crate) mod machines;
-pub mod maintenance;
+pub mod marks;
 pub mod node_pool;
+pub mod operation;
 mod owned_files;
 mod owned_resource;
 mod ownership;

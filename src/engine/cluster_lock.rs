@@ -13,7 +13,7 @@ use host::messages::FactsRequest;
 use host::{Host, HostError, Hosts, Locked, Target};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use tracing::{debug, info};
+use tracing::debug;
 
 use super::converge::Paused;
 use super::last_logged::LastLogged;
@@ -131,21 +131,15 @@ impl ClusterLock {
     /// # Errors
     /// Fails if the run is cancelled or reaches its deadline while another run holds the lock.
     pub async fn take(&self, run: &Run) -> Result<bool, Stopped> {
-        let (mut logged, mut has_waited) = (LastLogged::default(), false);
+        let mut wait = LockWait::new(run);
+        let mut has_waited = false;
         loop {
-            let waiting_for = match self.attempt().await {
+            match self.attempt().await {
                 Attempt::Kept => return Ok(has_waited),
                 Attempt::Taken => return Ok(true),
-                Attempt::Busy(it) => it,
-            };
-            if logged.update(&waiting_for) {
-                info!("waiting for {waiting_for}");
+                Attempt::Busy(holder) => wait.pause(holder).await?,
             }
-            match run.sleep(POLL).await {
-                Paused::Over => has_waited = true,
-                Paused::Cancelled => return Err(Stopped::Cancelled { after: None }),
-                Paused::TimedOut => return Err(Stopped::TimedOut { waiting_for }),
-            }
+            has_waited = true;
         }
     }
 
@@ -188,6 +182,35 @@ impl ClusterLock {
         let facts = host.facts(FactsRequest { units, ..FactsRequest::default() }).await?;
         let is_maintained = facts.units.iter().any(|it| it.active == "activating");
         Ok((facts.machine_id.clone(), (host, is_maintained)))
+    }
+}
+
+/// A run's wait for a lock that another run holds.
+#[derive(Debug)]
+pub struct LockWait<'a> {
+    run: &'a Run,
+    reported: LastLogged,
+}
+
+impl<'a> LockWait<'a> {
+    /// Begins a wait.
+    pub fn new(run: &'a Run) -> Self {
+        Self { run, reported: LastLogged::default() }
+    }
+
+    /// Reports the holder if it is new, and sleeps until the next attempt is due. `waiting_for` completes "waiting for".
+    ///
+    /// # Errors
+    /// Fails if the run is cancelled or reaches its deadline.
+    pub async fn pause(&mut self, waiting_for: String) -> Result<(), Stopped> {
+        if self.reported.update(&waiting_for) {
+            self.run.progress.waiting_for(&waiting_for);
+        }
+        match self.run.sleep(POLL).await {
+            Paused::Over => Ok(()),
+            Paused::Cancelled => Err(Stopped::Cancelled { after: None }),
+            Paused::TimedOut => Err(Stopped::TimedOut { waiting_for }),
+        }
     }
 }
 
@@ -238,6 +261,7 @@ mod tests {
             backoff: Backoff::seeded(1),
             retries: 0,
             lock: None,
+            progress: crate::engine::Progress::default(),
         }
     }
 

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::last_logged::LastLogged;
-use super::{ApprovedChanges, Backoff, ClusterLock, Stopped, World, chain};
+use super::{ApprovedChanges, Backoff, ClusterLock, Progress, Stopped, World, chain};
 
 /// Limits and permissions for one run of [`converge`].
 #[derive(Clone, Debug)]
@@ -29,6 +29,8 @@ pub struct Run {
     pub retries: u32,
     /// The cluster's lock, for a run that may stop a service of the cluster. The caller releases it.
     pub lock: Option<Arc<ClusterLock>>,
+    /// The receiver of the steps as they begin, and of the reasons for waiting.
+    pub progress: Progress,
 }
 
 /// The outcome of a run, whether or not it finished.
@@ -213,7 +215,7 @@ impl<O, S: Step> RunState<O, S> {
 
     async fn wait(&mut self, reason: String, run: &Run) -> Result<(), Stopped> {
         if self.wait_reason.update(&reason) {
-            info!("waiting for {reason}");
+            run.progress.waiting_for(&reason);
         }
         self.waits += 1;
         let waited = self.waiting_since.get_or_insert_with(Instant::now).elapsed();
@@ -241,6 +243,7 @@ impl<O, S: Step> RunState<O, S> {
             return Err(timed_out(&format!("the next step to start: {step}")));
         }
         self.observed = None;
+        run.progress.report(&step);
         let performed = world.perform(&step).await;
         let (took, hosts) = (began.elapsed(), step.hosts().join(" "));
         match performed {

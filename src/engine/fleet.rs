@@ -21,7 +21,7 @@ use super::converge::log_if_slow;
 use super::failures::chain;
 use super::gather::gather;
 use super::last_logged::LastLogged;
-use super::{Failures, Stopped, unusable};
+use super::{Answers, Failures, Stopped, unusable};
 
 /// Time for which a run keeps regarding a host as unreachable before it asks the connection pool again.
 const RECONNECT_DELAY: Duration = Duration::from_secs(10);
@@ -36,6 +36,7 @@ pub struct Fleet {
     hosts: Arc<Hosts>,
     members: BTreeMap<String, Member>,
     failures: Failures,
+    witnesses: Option<Box<Fleet>>,
 }
 
 #[derive(Debug)]
@@ -48,14 +49,13 @@ struct Member {
     is_expected: bool,
     /// The time and the failure of the last connection attempt, if the host was unreachable.
     unreachable: Mutex<Option<(Instant, Unusable)>>,
+    /// The reason why the run treats the host as unreachable, whether or not it answers.
+    set_aside: Option<Unusable>,
     /// The last logged error of [`Fleet::each`], other than an unreachable host.
     observation_error: LastLogged,
     /// The SSH host key that was verified during a call without a lock.
     host_key: OnceLock<String>,
 }
-
-/// The result of a call on each host, indexed by the host's key in the configuration.
-pub type Answers<T> = BTreeMap<String, Result<T, HostError>>;
 
 impl Fleet {
     /// Creates a fleet without contacting any host. `lock` names the lock that prevents concurrent runs on the same resource.
@@ -68,13 +68,40 @@ impl Fleet {
                 lease: Lease::new(Arc::clone(&hosts), target, lock.to_owned()),
                 is_expected: false,
                 unreachable: Mutex::default(),
+                set_aside: None,
                 observation_error: LastLogged::default(),
                 host_key: OnceLock::new(),
             };
             (key, member)
         };
         let members = targets.into_iter().map(member).collect();
-        Self { hosts, members, failures }
+        Self { hosts, members, failures, witnesses: None }
+    }
+
+    /// Names other hosts that know which hosts of this fleet are suspended, as those of a control plane do for a node pool.
+    #[must_use]
+    pub fn witnessed_by(self, witnesses: &Self) -> Self {
+        Self { witnesses: Some(Box::new(witnesses.with_lock(""))), ..self }
+    }
+
+    /// Returns a new fleet of the same hosts, which locks them under another name.
+    #[must_use]
+    pub fn with_lock(&self, lock: &str) -> Self {
+        let targets = self.keys().map(str::to_owned).zip(self.targets()).collect();
+        Self::new(Arc::clone(&self.hosts), targets, lock)
+    }
+
+    /// Returns the hosts from [`Fleet::witnessed_by`].
+    pub fn witnesses(&self) -> Option<&Self> {
+        self.witnesses.as_deref()
+    }
+
+    /// Makes every later call on a host fail as if the host were unreachable, with this reason.
+    pub fn set_aside(&mut self, key: &str, reason: Unusable) {
+        let Some(member) = self.members.get_mut(key) else { return };
+        member.set_aside = Some(reason);
+        member.is_expected = false;
+        self.failures.note(key, member.fail_if_recently_unreachable().err().as_ref());
     }
 
     /// Records this fleet's host failures in `failures` instead of its own list. An etcd restore uses this to name the control plane
@@ -309,7 +336,7 @@ impl Member {
     }
 
     async fn locked(&mut self, wait_policy: WaitPolicy) -> Result<Locked, HostError> {
-        if wait_policy == WaitPolicy::Once {
+        if wait_policy == WaitPolicy::Once || self.set_aside.is_some() {
             self.fail_if_recently_unreachable()?;
         }
         let locked = self.lease.locked(wait_policy).await;
@@ -318,15 +345,17 @@ impl Member {
         locked
     }
 
-    /// Fails with the previous connection error if the host was found unreachable less than `RECONNECT_DELAY` ago.
+    /// Fails if the host is set aside, or was found unreachable less than `RECONNECT_DELAY` ago.
     fn fail_if_recently_unreachable(&self) -> Result<(), HostError> {
-        match &*self.unreachable() {
-            Some((since, reason)) if since.elapsed() < RECONNECT_DELAY => {
-                let host = self.lease.target().name.clone();
-                Err(HostError::Unreachable { host, source: reason.clone().into() })
-            }
-            _ => Ok(()),
-        }
+        let recent =
+            self.unreachable().clone().filter(|(since, _)| since.elapsed() < RECONNECT_DELAY);
+        let Some(reason) = self.set_aside.clone().or(recent.map(|(_, reason)| reason)) else {
+            return Ok(());
+        };
+        Err(HostError::Unreachable {
+            host: self.lease.target().name.clone(),
+            source: reason.into(),
+        })
     }
 
     /// Stores the outcome of a connection attempt. Logs only changes: the host became unreachable, its error changed, or it answers again.
@@ -367,35 +396,6 @@ impl Member {
     }
 }
 
-/// Returns the results of all hosts if the call succeeded on every host.
-///
-/// # Errors
-/// Returns the most severe error among the hosts: `Interrupted`, then `Failed`, then `Unreachable`.
-pub fn most_severe<T>(answers: Answers<T>) -> Result<BTreeMap<String, T>, HostError> {
-    let mut done = BTreeMap::new();
-    let mut worst = None;
-    for (key, answer) in answers {
-        match answer {
-            Ok(answer) => {
-                done.insert(key, answer);
-            }
-            Err(error) if worst.as_ref().is_none_or(|it| severity(it) < severity(&error)) => {
-                worst = Some(error);
-            }
-            Err(_) => {}
-        }
-    }
-    worst.map_or(Ok(done), Err)
-}
-
-fn severity(error: &HostError) -> u8 {
-    match error {
-        HostError::Unreachable { .. } => 0,
-        HostError::Failed { .. } | HostError::Damaged { .. } => 1,
-        HostError::Interrupted { .. } => 2,
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test chooses a time limit")]
 mod tests {
@@ -407,6 +407,7 @@ mod tests {
     use tokio::io::{DuplexStream, duplex};
 
     use super::*;
+    use crate::engine::most_severe;
 
     fn fleet(caller: &str, fakes: &[FakeHost]) -> Fleet {
         let hosts = Arc::new(Hosts::new(caller.to_owned(), None));

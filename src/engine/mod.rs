@@ -4,6 +4,7 @@
 //! destructive steps that the plan showed; an apply performs no other destructive steps. [`record`] defines the record that a host
 //! stores for each resource deployed on it.
 
+mod answers;
 mod approved;
 mod backoff;
 mod cluster_lock;
@@ -14,6 +15,7 @@ mod gather;
 mod last_logged;
 mod poll;
 pub mod preflight;
+mod progress;
 pub mod record;
 mod step_plan;
 mod stopped;
@@ -26,15 +28,17 @@ mod properties;
 #[cfg(test)]
 mod tests;
 
+pub use self::answers::{Answers, most_severe};
 pub use self::approved::ApprovedChanges;
 pub use self::backoff::Backoff;
-pub use self::cluster_lock::{Attempt, CLUSTER_LOCK, ClusterLock, MAINTENANCE_UNIT};
+pub use self::cluster_lock::{Attempt, CLUSTER_LOCK, ClusterLock, LockWait, MAINTENANCE_UNIT};
 pub use self::converge::{Converged, Performed, Run, converge};
 pub use self::failures::{
     AllFailed, Failures, all_unusable, causes, chain, stated_causes, unusable,
 };
-pub use self::fleet::{Answers, Fleet, most_severe};
+pub use self::fleet::Fleet;
 pub use self::poll::{poll, poll_until};
+pub use self::progress::Progress;
 pub use self::step_plan::{End, StepPlan, plan_lines, steps_of};
 pub use self::stopped::Stopped;
 pub use self::world::World;

@@ -24,6 +24,7 @@ pub(super) fn run_with(limit: Duration, retries: u32) -> Run {
         backoff: Backoff::seeded(1),
         retries,
         lock: None,
+        progress: super::Progress::default(),
     }
 }
 

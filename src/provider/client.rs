@@ -15,6 +15,7 @@ use super::dns::Rfc2136;
 use super::object_stores;
 use super::reader::{Environment, ObjectReader};
 use super::settings::Settings;
+use super::tunnels::Tunnels;
 use super::unresolved::{Named, Unknown, Unresolved};
 use crate::shared::health::REQUIRE_HEALTHY;
 use crate::shared::inventory::Inventory;
@@ -39,6 +40,8 @@ pub struct Client {
     pub(crate) restores: PlannedRestores,
     /// The refreshed objects that have `deletion_protection`.
     pub(crate) protected: ProtectedObjects,
+    /// The open tunnels to API servers.
+    pub(crate) tunnels: Tunnels,
     dns: Result<Option<Rfc2136>, Unresolved>,
     recovery_identity: Result<Option<Secret<String>>, Unresolved>,
     connections: Connections,
@@ -69,6 +72,7 @@ impl Client {
             checks: RecentChecks::default(),
             restores: PlannedRestores::default(),
             protected: ProtectedObjects::default(),
+            tunnels: Tunnels::default(),
             artifacts: Artifacts::read(&settings.artifacts, environment, &mut reported),
             dns: Rfc2136::read(&settings.dns, environment, &mut reported),
             recovery_identity: reader.finish(&mut reported).map(|()| identity),

@@ -15,6 +15,7 @@ mod settings;
 #[cfg(test)]
 #[allow(clippy::needless_pass_by_value, reason = "the rows of a table are values")]
 pub(crate) mod tests;
+mod tunnels;
 mod unresolved;
 
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use crate::provider::{Client, Ha, Unresolved};
 use crate::shared::control_plane_access::{ControlPlaneAccessModel, open};
 use crate::shared::health::{attributes, deadline};
 use crate::shared::timestamp::timestamp;
-use crate::shared::unusable_hosts;
+use crate::shared::{unusable_hosts, zones};
 
 model! {
     /// Current state of a control plane, as reported by its API servers.
@@ -27,6 +27,8 @@ model! {
         control_plane: Value<ControlPlaneAccessModel> = required().from_resource(),
         /// Number of arbitrary hosts that can fail now without causing an outage. It is also 0 during an outage.
         tolerated_failures: Value<u64> = computed(),
+        /// True if all hosts of any one zone can fail now without causing an outage. Null unless every host has a `zone`.
+        tolerates_zone_failure: Value<bool> = computed(),
         /// Problems of the services on the hosts, one sentence each, including warnings about disk space and expiry. Empty if everything
         /// is healthy.
         problems: Value<Vec<String>> = computed(),
@@ -82,14 +84,19 @@ impl DataSource for ControlPlaneStatus {
                         client.checks.take_or_check(&layer, &fleet, by)
                     );
                     (model.tolerated_failures, model.problems) = attributes(&checked.health);
+                    let hosts = model.control_plane.or_default().hosts.or_default();
+                    let zones =
+                        zones::zones(hosts.iter().map(|(key, entry)| (key.as_str(), &entry.host)));
+                    model.tolerates_zone_failure = zones::tolerance(&zones, &checked.health);
                     (report, checked.is_reported)
                 }
                 Err(Unresolved::Unknown(unknown)) => {
                     let report = unobserved(&model.control_plane);
                     update_state(&mut model, report);
                     let detail = format!("{unknown} is known only after apply.");
-                    (model.tolerated_failures, model.problems) =
-                        (0.into(), vec![detail.clone()].into());
+                    model.tolerated_failures = 0.into();
+                    model.tolerates_zone_failure = Value::Null;
+                    model.problems = vec![detail.clone()].into();
                     let warning = Diagnostic::warning(
                         "The control plane status is not available yet",
                         detail,

@@ -1,6 +1,8 @@
 //! The ephemeral resource `ha_kubeconfig`: credentials for a control plane, for one Terraform run.
 
 use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use planner::control_plane::Endpoint;
@@ -10,12 +12,17 @@ use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::{Secret, Value};
 
-use crate::provider::{Client, Ha};
-use crate::shared::control_plane_access::{ControlPlaneAccessModel, ControlPlaneClusterModel};
-use crate::shared::kubeconfig::{ClientSubject, credentials, discovered_credentials, file};
+use crate::actions::control_plane::Tunnel;
+use crate::provider::{Client, Ha, Unresolved};
+use crate::shared::control_plane_access::{
+    ControlPlaneAccessModel, ControlPlaneClusterModel, open, open_cluster,
+};
+use crate::shared::kubeconfig::{ClientSubject, Server, credentials, discovered_credentials, file};
 use crate::shared::timestamp::timestamp;
 
 const TTL: Duration = Duration::from_hours(1);
+/// A name that the certificate of every API server has.
+const SERVER_NAME: &str = "kubernetes";
 
 model! {
     /// A client key and certificate for a control plane, for use during one Terraform run.
@@ -43,6 +50,12 @@ model! {
         /// Address of the Kubernetes API in the kubeconfig, as `host:port`. Default: the endpoint of the control plane. Use one of the
         /// control plane's `api_servers` to bypass the load balancer.
         endpoint: Value<String> = optional().check(text("`host:port`, such as `api.example.test:6443`", |it| it.parse::<Endpoint>().is_ok())),
+        /// If `true`, `host` and `kubeconfig` name a loopback port of this machine, from which the provider forwards each connection
+        /// through SSH to a ready API server. Use it if only the hosts can be reached, as through a bastion. TLS is not interrupted, so
+        /// pass `tls_server_name` to the client too. The port closes when Terraform closes the resource. Default: `false`.
+        tunnel: Value<bool> = optional(),
+        /// Name by which a client must verify the API server's certificate. Null unless `tunnel` is `true`.
+        tls_server_name: Value<String> = computed(),
         /// Contents of a kubeconfig file for `kubectl` and other clients.
         kubeconfig: Value<Secret<String>> = computed().sensitive(),
         /// URL of the Kubernetes API.
@@ -65,9 +78,16 @@ impl Ephemeral for Kubeconfig {
     const NAME: &'static str = "ha_kubeconfig";
     type Provider = Ha;
     type Model = KubeconfigModel;
-    type Lease = ();
+    /// The port of the tunnel.
+    type Lease = Option<u16>;
 
     fn validate(&self, config: &KubeconfigModel) -> Diagnostics {
+        if config.tunnel.or_default() && config.endpoint.is_known() {
+            let detail = "A tunnel chooses an API server itself. Remove `endpoint` or `tunnel`.";
+            return Diagnostic::error("`endpoint` and `tunnel` exclude each other", detail)
+                .at(Path::root("endpoint"))
+                .into();
+        }
         let error = if config.cluster.is_null() && config.control_plane.is_null() {
             let detail = "Set `cluster` to the attribute `cluster` of an `ha_control_plane`. If that attribute is null, the state is from an earlier provider version: plan without `-refresh=false`.";
             Diagnostic::error("`cluster` or `control_plane` is missing", detail)
@@ -100,8 +120,16 @@ impl Ephemeral for Kubeconfig {
             let ca = access.ca_certificate.or_default();
             (access.name.or_default(), access.endpoint.or_default(), ca, signed)
         };
-        let endpoint = model.endpoint.known().cloned().unwrap_or(endpoint);
-        let kubeconfig = file(&name, &endpoint, &ca, (&user, &credentials));
+        let tunnel =
+            if model.tunnel.or_default() { Some(open_tunnel(client, &model).await?) } else { None };
+        let server_name = tunnel.map(|_| SERVER_NAME);
+        let endpoint = tunnel
+            .map(|address| address.to_string())
+            .or(model.endpoint.known().cloned())
+            .unwrap_or(endpoint);
+        let server = Server { endpoint: &endpoint, ca: &ca, name: server_name };
+        let kubeconfig = file(&name, server, &user, &credentials);
+        model.tls_server_name = server_name.map(str::to_owned).into();
         model.user = Value::Known(user);
         model.groups = Value::Known(BTreeSet::from([group.to_owned()]));
         model.ttl = Value::Known(ttl);
@@ -111,6 +139,33 @@ impl Ephemeral for Kubeconfig {
         model.client_certificate = Value::Known(credentials.certificate);
         model.client_key = Value::Known(Secret::new(credentials.key));
         model.expires_at = Value::Known(timestamp(credentials.expires));
-        Ok(Opened { value: model, lease: (), renew_at: None, diags: Diagnostics::new() })
+        let lease = tunnel.map(|address| address.port());
+        Ok(Opened { value: model, lease, renew_at: None, diags: Diagnostics::new() })
     }
+
+    async fn close(&self, client: &Client, tunnel: Option<u16>, _: &Context) -> Diagnostics {
+        if let Some(port) = tunnel {
+            client.tunnels.close(port);
+        }
+        Diagnostics::new()
+    }
+}
+
+/// Opens a tunnel that `client` keeps, and returns its address.
+async fn open_tunnel(client: &Client, model: &KubeconfigModel) -> Result<SocketAddr, Diagnostic> {
+    let opened = match model.cluster.known() {
+        Some(cluster) => open_cluster(cluster, &Path::root("cluster"), client),
+        None => open(&model.control_plane, &Path::root("control_plane"), client)
+            .map(|(access, fleet)| (access.name, fleet)),
+    };
+    let (name, fleet) = opened.map_err(Unresolved::into_error)?;
+    let tunnel = Tunnel::open(fleet, name).await.map_err(|error| no_tunnel(&error))?;
+    let address = tunnel.address();
+    client.tunnels.keep(tunnel);
+    Ok(address)
+}
+
+pub(crate) fn no_tunnel(error: &io::Error) -> Diagnostic {
+    let detail = format!("No port on 127.0.0.1 of this machine can be opened: {error}.");
+    Diagnostic::error("Cannot open a tunnel to the API", detail).at(Path::root("tunnel"))
 }

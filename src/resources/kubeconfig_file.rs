@@ -25,7 +25,9 @@ use crate::actions::control_plane::ADMINISTRATORS;
 use crate::actions::local_file::{create_file, read_file, remove_file, replace_file};
 use crate::provider::{Client, Ha};
 use crate::shared::control_plane_access::ControlPlaneAccessModel;
-use crate::shared::kubeconfig::{ClientSubject, Credentials, credentials, credentials_in, file};
+use crate::shared::kubeconfig::{
+    ClientSubject, Credentials, Server, credentials, credentials_in, file,
+};
 use crate::shared::timestamp::timestamp;
 
 model! {
@@ -255,7 +257,12 @@ fn text(model: &KubeconfigFileModel, credentials: &Credentials) -> String {
     let access = model.control_plane.or_default();
     let [name, endpoint, ca] =
         [&access.name, &access.endpoint, &access.ca_certificate].map(Value::or_default);
-    file(&name, &endpoint, &ca, (&model.user.or_default(), credentials))
+    file(
+        &name,
+        Server { endpoint: &endpoint, ca: &ca, name: None },
+        &model.user.or_default(),
+        credentials,
+    )
 }
 
 /// Returns true if the update must rewrite the file with a new certificate.

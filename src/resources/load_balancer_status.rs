@@ -17,7 +17,7 @@ use crate::engine::Fleet;
 use crate::provider::{Client, Ha, Unresolved};
 use crate::shared::health::{attributes, deadline};
 use crate::shared::host::{known, target};
-use crate::shared::unusable_hosts;
+use crate::shared::{unusable_hosts, zones};
 
 model! {
     /// Current state of a load balancer, as reported by its nodes.
@@ -29,6 +29,8 @@ model! {
         load_balancer: Value<BalancerAccessModel> = required().from_resource(),
         /// Number of hosts, chosen arbitrarily, that can fail right now without causing an outage. Also 0 during an outage.
         tolerated_failures: Value<u64> = computed(),
+        /// True if all hosts of any one zone can fail now without causing an outage. Null unless every host has a `zone`.
+        tolerates_zone_failure: Value<bool> = computed(),
         /// Problems of the services on the hosts, including warnings about disk space and expiry, one sentence each. Empty if everything
         /// is healthy.
         problems: Value<Vec<String>> = computed(),
@@ -80,8 +82,9 @@ impl DataSource for LoadBalancerStatus {
             Err(Unresolved::Unknown(unknown)) => {
                 update_state(&mut model, Report::default());
                 let detail = format!("{unknown} is known only after apply.");
-                (model.tolerated_failures, model.problems) =
-                    (0.into(), vec![detail.clone()].into());
+                model.tolerated_failures = 0.into();
+                model.tolerates_zone_failure = Value::Null;
+                model.problems = vec![detail.clone()].into();
                 let warning =
                     Diagnostic::warning("The load balancer's nodes cannot be queried yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
@@ -96,6 +99,9 @@ impl DataSource for LoadBalancerStatus {
             client.checks.take_or_check(&layer, &fleet, deadline(context))
         );
         (model.tolerated_failures, model.problems) = attributes(&checked.health);
+        let hosts = model.load_balancer.or_default().hosts.or_default();
+        let zones = zones::zones(hosts.iter().map(|(key, entry)| (key.as_str(), &entry.host)));
+        model.tolerates_zone_failure = zones::tolerance(&zones, &checked.health);
         let failures =
             report.nodes.iter().filter_map(|(key, it)| Some((key, it.trouble.as_ref()?)));
         let title = |hosts: &str| format!("The load balancer on {hosts} is unreachable");

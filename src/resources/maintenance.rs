@@ -1,7 +1,6 @@
 //! The `ha_maintenance` resource: a command or a reboot on each host of a cluster, one host at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use serde_json::json;
 use sha256::{Sha256, hex};
@@ -9,22 +8,21 @@ use tfplugin::api::{Applied, Context, Created, Deleted, Object, Planning, Read, 
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
 use tfplugin::model::{Nothing, Timeouts};
-use tfplugin::path::Path;
 use tfplugin::value::{Datum, Value};
 
 use super::load_balancer::BalancerAccessModel;
-use super::load_balancer_status;
 use super::node_pool::{DrainModel, NodeHostModel};
-use crate::actions::maintenance::{KIND, Maintenance, RunConfig};
+use super::operations::{Layers, validate_work};
+use crate::actions::operation::maintenance::Request;
+use crate::actions::operation::{Operation, perform};
 use crate::actions::random_id;
-use crate::engine::{ApprovedChanges, ClusterLock, Fleet, Run, converge};
+use crate::engine::ApprovedChanges;
 use crate::provider::{Client, Ha, Unresolved};
-use crate::shared::control_plane_access::{ControlPlaneAccessModel, session};
-use crate::shared::etcd_access::{self, EtcdAccessModel};
-use crate::shared::explain::explain;
-use crate::shared::explain::refused;
-use crate::shared::explain::run;
-use crate::shared::host::{HostModel, target};
+use crate::shared::control_plane_access::ControlPlaneAccessModel;
+use crate::shared::etcd_access::EtcdAccessModel;
+use crate::shared::explain::{explain, refused, run};
+use crate::shared::host::HostModel;
+use crate::shared::operation::local_host_error;
 use crate::shared::unusable_hosts::UnusableHosts;
 
 const SUMMARY: &str = "The maintenance did not finish";
@@ -74,35 +72,13 @@ impl Resource for HostMaintenance {
     type Private = ();
 
     fn validate(&self, config: &MaintenanceModel) -> Diagnostics {
-        let (title, why) = match config.command.or_default().first() {
-            None if config.command.is_null()
-                && !config.reboot.is_unknown()
-                && !config.reboot.or_default() =>
-            {
-                ("The maintenance has nothing to do", "Set `command`, `reboot = true`, or both.")
-            }
-            // systemd would interpret other leading characters as command prefixes.
-            Some(it)
-                if it.contains(' ')
-                    || !it.starts_with(|it: char| it == '/' || it.is_ascii_alphanumeric()) =>
-            {
-                (
-                    "Invalid maintenance command",
-                    "The first element of `command` must be the name or absolute path of a binary, without spaces. For a script, write `[\"sh\", \"-c\", \"…\"]`.",
-                )
-            }
-            _ => return Diagnostics::new(),
-        };
-        refused(title, Some(Path::root("command")), why).into()
+        validate_work(&config.command, &config.reboot).into_iter().collect()
     }
 
     async fn plan(&self, _: &Client, change: &mut Planning<Self>, _: &Context) -> Diagnostics {
         let (planned, hosts) = (&change.planned, hosts(&change.planned));
         if let Some((key, _)) = hosts.iter().find(|it| it.1.transport == "local".into()) {
-            let why = format!(
-                "{key} has `transport = \"local\"`. Only hosts that are reached by SSH can be maintained."
-            );
-            return refused("A local host cannot be maintained", None, why).into();
+            return local_host_error(key).into();
         }
         if change.prior.as_ref().is_some_and(|it| it.state.triggers != planned.triggers) {
             let command = if planned.command.is_null() { "" } else { "run the command, " };
@@ -156,69 +132,35 @@ fn applied(state: MaintenanceModel) -> Applied<HostMaintenance> {
 
 /// Returns each machine once, in maintenance order, with a unique name.
 fn hosts(model: &MaintenanceModel) -> Vec<(String, HostModel)> {
-    let all = model
-        .etcd
+    let etcd =
+        model.etcd.or_default().hosts.or_default().into_iter().map(|(key, it)| (key, it.host));
+    let servers = model
+        .control_plane
         .or_default()
         .hosts
         .or_default()
         .into_iter()
-        .map(|it| (it.0, it.1.host))
-        .chain(
-            model
-                .control_plane
-                .or_default()
-                .hosts
-                .or_default()
-                .into_iter()
-                .map(|it| (it.0, it.1.host)),
-        )
-        .chain(
-            model
-                .load_balancer
-                .or_default()
-                .hosts
-                .or_default()
-                .into_iter()
-                .map(|it| (it.0, it.1.host)),
-        )
-        .chain(model.nodes.or_default().into_iter().map(|it| (it.0, it.1.host)));
+        .map(|(key, it)| (key, it.host));
+    let balancers = model
+        .load_balancer
+        .or_default()
+        .hosts
+        .or_default()
+        .into_iter()
+        .map(|(key, it)| (key, it.host));
+    let nodes = model.nodes.or_default().into_iter().map(|(key, it)| (key, it.host));
+    let all = etcd.chain(servers).chain(balancers).chain(nodes);
     let mut found: Vec<(String, HostModel)> = Vec::new();
-    for (mut key, host) in all.map(|it| (it.0, it.1.or_default())) {
-        while found.iter().any(|it| it.0 == key) {
+    for (mut key, host) in all {
+        let host = host.or_default();
+        while found.iter().any(|(other, _)| *other == key) {
             key.push('_');
         }
-        if !found.iter().any(|it| it.1.machine() == host.machine()) {
+        if !found.iter().any(|(_, other)| other.machine() == host.machine()) {
             found.push((key, host));
         }
     }
     found
-}
-
-fn prepare_run(
-    client: &Client,
-    model: &MaintenanceModel,
-) -> Result<(RunConfig, Fleet), Unresolved> {
-    let hosts = hosts(model);
-    let targets = hosts
-        .iter()
-        .map(|(key, it)| Ok((key.clone(), target(it, key, &Path::default(), client, None)?)));
-    let fleet =
-        Fleet::new(Arc::clone(&client.hosts), targets.collect::<Result<_, Unresolved>>()?, KIND);
-    let config = RunConfig {
-        id: hex(&Sha256::digest(json!([model.id.known(), model.triggers.known()]).to_string())),
-        order: hosts.into_iter().map(|it| it.0).collect(),
-        command: model.command.or_default(),
-        reboots: model.reboot.or_default(),
-        drain: model.drain.or_default().policy(),
-        session: session(&model.control_plane, client)?,
-        etcd: etcd_access::open(&model.etcd, &Path::root("etcd"), client)?,
-        balancer: model
-            .load_balancer
-            .is_known()
-            .then(|| load_balancer_status::open(&model.load_balancer, client))
-            .transpose()?,
-    };
-    Ok((config, fleet))
 }
 
 async fn maintain(
@@ -226,23 +168,21 @@ async fn maintain(
     model: &MaintenanceModel,
     context: &Context,
 ) -> Result<(), Diagnostic> {
-    let (config, mut fleet) = prepare_run(client, model).map_err(Unresolved::into_error)?;
-    let lock = ClusterLock::new(Arc::clone(&client.hosts), config.cluster_hosts());
-    let lock = Arc::new(lock.for_maintenance());
-    let run = Run { lock: Some(Arc::clone(&lock)), ..run(context, ApprovedChanges::default()) };
-    let result = async {
-        let not_begun = |stopped| unfinished(&stopped, &UnusableHosts::new(), &[]);
-        fleet.lock(&BTreeSet::new(), run.by).await.map_err(not_begun)?;
-        lock.take(&run).await.map_err(not_begun)?;
-        let failures = fleet.failures().clone();
-        let mut world = Maintenance::new(&mut fleet, config, &run);
-        let Some(stopped) = converge(&mut world, &run).await.stopped else { return Ok(()) };
-        Err(unfinished(&stopped, &failures.all(), &world.resume_services().await))
+    let MaintenanceModel { etcd, control_plane, load_balancer, nodes, .. } = model.clone();
+    let layers = Layers { etcd, control_plane, load_balancer, nodes };
+    let cluster = layers.open(client).map_err(Unresolved::into_error)?;
+    let operation = Operation::Maintain(Request {
+        id: hex(&Sha256::digest(json!([model.id.known(), model.triggers.known()]).to_string())),
+        order: cluster.keys().to_vec(),
+        command: model.command.or_default(),
+        reboots: model.reboot.or_default(),
+        drain: model.drain.or_default().policy(),
+    });
+    let outcome = perform(&cluster, &operation, run(context, ApprovedChanges::default())).await;
+    match &outcome.stopped {
+        Some(stopped) => Err(unfinished(stopped, &outcome.unusable, &outcome.still_stopped)),
+        None => Ok(()),
     }
-    .await;
-    fleet.release().await;
-    lock.release().await;
-    result
 }
 
 /// Builds the error for a maintenance that has stopped. `down` lists the hosts whose services could not be started again.

@@ -1,4 +1,4 @@
-//! The Terraform resources, data sources and ephemeral resources of the provider, one module each.
+//! The Terraform resources, data sources, ephemeral resources and actions of the provider, one module each.
 
 pub(crate) mod control_plane;
 pub(crate) mod control_plane_status;
@@ -13,9 +13,11 @@ pub(crate) mod kubeconfig_ephemeral;
 pub(crate) mod kubeconfig_file;
 pub(crate) mod load_balancer;
 pub(crate) mod load_balancer_status;
+pub(crate) mod machines;
 pub(crate) mod maintenance;
 pub(crate) mod node_join;
 pub(crate) mod node_pool;
+pub(crate) mod operations;
 pub(crate) mod preinstall;
 pub(crate) mod unfinished;
 
@@ -33,6 +35,7 @@ pub fn registry() -> Registry<Ha> {
         .resource(OnHosts(etcd_cluster::EtcdCluster))
         .resource(kubeconfig_file::KubeconfigFile)
         .resource(OnHosts(load_balancer::LoadBalancer))
+        .resource(machines::Machines)
         .resource(maintenance::HostMaintenance)
         .resource(OnHosts(node_pool::NodePool))
         .resource(preinstall::Preinstall)
@@ -44,4 +47,8 @@ pub fn registry() -> Registry<Ha> {
         .ephemeral(etcd_client::EtcdClient)
         .ephemeral(kubeconfig_ephemeral::Kubeconfig)
         .ephemeral(node_join::NodeJoin)
+        .action(operations::Thin(operations::Defragment))
+        .action(operations::Thin(operations::Maintain))
+        .action(operations::Thin(operations::Restart))
+        .action(operations::Thin(operations::Snapshot))
 }

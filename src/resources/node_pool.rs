@@ -124,7 +124,15 @@ impl HostResource for NodePool {
         {
             it.hosts = now.hosts.clone();
         }
-        with_recorded(from, of)
+        let mut recorded = with_recorded(from, of.clone());
+        // In a pool the zone is a label too, which only a run can change.
+        for (key, node) in recorded.nodes.known_mut().into_iter().flatten() {
+            let before = of.nodes.known().and_then(|nodes| nodes.get(key)?.host.known());
+            if let (Some(host), Some(before)) = (node.host.known_mut(), before) {
+                host.zone.clone_from(&before.zone);
+            }
+        }
+        recorded
     }
 
     fn with_secrets(planned: &NodePoolModel, config: &NodePoolModel) -> NodePoolModel {
@@ -187,6 +195,10 @@ impl HostResource for NodePool {
         context: &Context,
     ) -> Diagnostics {
         Box::pin(other_pools::check(client, change, context)).await
+    }
+
+    fn witnesses(run_config: &RunConfig) -> Option<&Fleet> {
+        Some(&run_config.session.fleet)
     }
 
     fn health_layer(_: &Client, state: &NodePoolModel) -> Option<Layer> {

@@ -131,6 +131,20 @@ pub(crate) fn is_label(text: &str) -> bool {
         && text.starts_with(|it: char| it.is_ascii_alphanumeric())
 }
 
+/// Accepts a zone that is valid as the value of a Kubernetes label.
+pub(crate) fn zone() -> Check {
+    text(
+        "up to 63 letters, digits, `-`, `_` and `.`, with a letter or digit at both ends",
+        |zone| {
+            let is_end = |character: char| character.is_ascii_alphanumeric();
+            zone.len() <= 63
+                && zone.starts_with(is_end)
+                && zone.ends_with(is_end)
+                && zone.chars().all(|character| is_end(character) || "-_.".contains(character))
+        },
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,7 +6,7 @@ use tfplugin::path::Path;
 use tokio::time::Instant;
 
 use super::unusable_hosts::{UnusableHosts, with_causes};
-use crate::engine::{ApprovedChanges, Backoff, Run, Stopped};
+use crate::engine::{ApprovedChanges, Backoff, Progress, Run, Stopped};
 
 /// Maximum number of consecutive retries when a host is unreachable or its response is lost.
 const RETRIES: u32 = 5;
@@ -20,6 +20,7 @@ pub(crate) fn run(context: &Context, approved: ApprovedChanges) -> Run {
         backoff: Backoff::seeded(u64::from(std::process::id())),
         retries: RETRIES,
         lock: None,
+        progress: Progress::default(),
     }
 }
 

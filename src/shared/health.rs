@@ -53,6 +53,12 @@ pub(crate) fn report(
 ) -> (Findings, Diagnostics) {
     let Refreshed { drift, warnings, mut unchecked, explained, mut symptoms } = refreshed;
     let mut drift = Findings(drift);
+    // No apply repairs a host that is out of service, and the health check has reported that once.
+    for host in health.out_of_service() {
+        drift.0.retain(|finding| finding.host.as_ref() != Some(&host));
+        symptoms.remove(&host);
+        unchecked.remove(&host);
+    }
     health.problems.retain(|it| {
         let is_explained = it.fault == Fault::RestartLoop && explained.contains(&it.host);
         // The refresh of etcd reports a member that lags as drift or as a dispute.

@@ -33,6 +33,9 @@ model! {
         instance_id: Value<String> = optional().check(not_empty()).changes(
             "the apply waits for the new machine, forgets the pinned host key, and sets up whatever is missing on the host"
         ),
+        /// Failure domain of the machine, such as a rack, a hypervisor or an availability zone. A plan warns if the loss of one zone
+        /// would be fatal, and a node gets the label `topology.kubernetes.io/zone`. A change restarts and drains nothing.
+        zone: Value<String> = optional().check(checks::zone()).records_change(),
         /// `ssh`, or `local` to use a directory on the machine that runs Terraform as the host. A local host requires Linux, needs no
         /// root privileges, runs its services under the agent's own supervisor, and cannot hold a virtual IP.
         transport: Value<String> = optional().default("ssh").check(one_of(&["ssh", "local"])).refuses_change(),

@@ -9,6 +9,8 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use planner::operation::Role;
+use planner::zones::{Asset, Risk, Zones};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -30,6 +32,9 @@ use crate::provider::{Client, Unresolved};
 
 /// The short name of the provider, as in `terraform-provider-ha`.
 pub(crate) const PROVIDER: &str = "ha";
+
+/// The key in the `access` of a backup that is true if the snapshots are kept on the hosts.
+pub(crate) const KEEPS_SNAPSHOTS: &str = "keeps_snapshots";
 
 /// The inventory entry of one resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +68,35 @@ impl Known {
     pub(crate) fn hosts(&self) -> impl Iterator<Item = (&str, &str)> {
         let hosts = self.access["hosts"].as_object().into_iter().flatten();
         hosts.map(|(name, it)| (name.as_str(), it["host"]["address"].as_str().unwrap_or_default()))
+    }
+
+    /// Returns the kind of layer, unless the resource is a backup or a node pool.
+    pub(crate) fn role(&self) -> Option<Role> {
+        match self.resource.as_str() {
+            "ha_etcd_cluster" => Some(Role::Etcd),
+            "ha_control_plane" => Some(Role::ControlPlane),
+            "ha_load_balancer" => Some(Role::LoadBalancer),
+            _ => None,
+        }
+    }
+
+    /// Returns the zone of each host.
+    pub(crate) fn zones(&self) -> Zones {
+        let hosts = self.access["hosts"].as_object().into_iter().flatten();
+        let zone = |entry: &Json| entry["host"]["zone"].as_str().map(str::to_owned);
+        Zones(hosts.map(|(name, entry)| (name.clone(), zone(entry))).collect())
+    }
+
+    /// Returns the zone whose loss the resource would not survive, if there is one.
+    pub(crate) fn zone_risk(&self) -> Option<Risk> {
+        let asset = match self.role() {
+            Some(Role::Etcd) => Asset::Quorum,
+            Some(Role::ControlPlane) => Asset::ApiServers,
+            Some(Role::LoadBalancer) => Asset::LoadBalancers,
+            None if self.access[KEEPS_SNAPSHOTS] == true => Asset::Snapshots,
+            None => return None,
+        };
+        self.zones().risk(asset)
     }
 
     /// Returns the services of the resource and a fleet of its hosts. Contacts no host.
@@ -100,7 +134,7 @@ impl Known {
             let host: HostModel = configured(&host["host"])?;
             targets.insert(key.clone(), target(&host, key, &at, client, None).map_err(error)?);
         }
-        // The commands never lock a host, so the lock needs no name.
+        // Nothing locks a host through this fleet, so the lock needs no name.
         Ok((layer, Fleet::new(Arc::clone(&client.hosts), targets, "")))
     }
 }

@@ -99,19 +99,34 @@ async fn sign(
     Ok(Credentials { begins: signed.not_before, expires: signed.not_after, certificate, key })
 }
 
-/// Renders a kubeconfig for the control plane `name` at `endpoint`.
+/// The way in which a client reaches and verifies the API.
+#[derive(Clone, Copy)]
+pub(crate) struct Server<'a> {
+    /// The address, as `host:port`.
+    pub(crate) endpoint: &'a str,
+    /// The CA certificates, in PEM.
+    pub(crate) ca: &'a str,
+    /// The name to expect in the server's certificate, if that is not the host of `endpoint`.
+    pub(crate) name: Option<&'a str>,
+}
+
+/// Renders a kubeconfig for the control plane `name`.
 pub(crate) fn file(
     name: &str,
-    endpoint: &str,
-    ca: &str,
-    (user, credentials): (&str, &Credentials),
+    server: Server<'_>,
+    user: &str,
+    credentials: &Credentials,
 ) -> String {
+    let Server { endpoint, ca, name: server_name } = server;
     // A JSON string is valid YAML and escapes any special characters in a name.
     let quoted = |it: &str| Json::from(it).to_string();
     let base64 = |it: &str| BASE64_STANDARD.encode(it);
-    let (server, context) =
-        (quoted(&format!("https://{endpoint}")), quoted(&format!("{user}@{name}")));
-    let (name, user) = (quoted(name), quoted(user));
+    let server = quoted(&format!("https://{endpoint}"));
+    let server_name =
+        server_name.map(|it| format!("\n    tls-server-name: {}", quoted(it))).unwrap_or_default();
+    let context = quoted(&format!("{user}@{name}"));
+    let name = quoted(name);
+    let user = quoted(user);
     format!(
         "\
 apiVersion: v1
@@ -120,7 +135,7 @@ clusters:
 - name: {name}
   cluster:
     certificate-authority-data: {}
-    server: {server}
+    server: {server}{server_name}
 contexts:
 - name: {context}
   context:
@@ -177,7 +192,12 @@ mod tests {
             begins: OffsetDateTime::UNIX_EPOCH,
             expires: OffsetDateTime::UNIX_EPOCH,
         };
-        let found = file("prod", "[2001:db8::1]:6443", "authority", ("a: \"b\"", &credentials));
+        let found = file(
+            "prod",
+            Server { endpoint: "[2001:db8::1]:6443", ca: "authority", name: None },
+            "a: \"b\"",
+            &credentials,
+        );
         let expected = r#"apiVersion: v1
 kind: Config
 clusters:

@@ -64,9 +64,11 @@ pub(crate) fn host(transport: &Value<HostModel>) -> Json {
         "host_key": host.host_key.known(), "transport": host.transport.known(),
         "root": host.root.known(),
     });
-    // Omit the key when unset, so that a record stays identical to one that an earlier version wrote.
-    if let Some(id) = host.instance_id.known() {
-        object["instance_id"] = id.as_str().into();
+    // Omit these keys when unset, so that a record stays identical to one that an earlier version wrote.
+    for (name, value) in [("instance_id", &host.instance_id), ("zone", &host.zone)] {
+        if let Some(value) = value.known() {
+            object[name] = value.as_str().into();
+        }
     }
     object
 }

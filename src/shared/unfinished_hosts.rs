@@ -81,11 +81,12 @@ impl UnfinishedHosts {
     }
 }
 
-/// Returns the `host` object of an entry without `instance_id`. A replaced machine leaves nothing to clean up, and entries that an earlier
-/// version stored lack the attribute.
+/// Returns the `host` object of an entry without `instance_id` and `zone`. A replaced machine leaves nothing to clean up, and entries
+/// that an earlier version stored lack both attributes.
 fn connection(part: &Json) -> Map<String, Json> {
     let mut host = part["host"].as_object().cloned().unwrap_or_default();
     host.remove("instance_id");
+    host.remove("zone");
     host
 }
 

@@ -19,6 +19,9 @@ fn installs_for_both_engines() {
     install.arg(agent).env("HOME", home.path()).env_remove("XDG_DATA_HOME");
     let output = install.output().unwrap();
     assert!(output.status.success(), "{output:?}");
+    let linked = home.path().join(".local/bin/terraform-provider-ha");
+    let script = harness::processes::stdout_of(Command::new(linked).args(["completion", "bash"]));
+    assert!(script.contains("suspend"), "{script}");
 
     for engine in [Engine::Terraform, Engine::Tofu] {
         let at = Directory::new(engine);

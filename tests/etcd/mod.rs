@@ -18,6 +18,7 @@ mod interrupted;
 mod lifecycle;
 mod mirror;
 mod one_member;
+mod operations;
 mod proxy;
 mod reads;
 mod regressions;

@@ -421,6 +421,7 @@ fn run(may_destroy: bool) -> Run {
         backoff: Backoff::seeded(1),
         retries: 3,
         lock: None,
+        progress: terraform_provider_ha::engine::Progress::default(),
     }
 }
 

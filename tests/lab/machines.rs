@@ -1,6 +1,7 @@
 //! The module inside a configuration that also creates its machines and installs Helm releases.
 
 mod destroyed;
+mod leaving;
 mod provisioners;
 
 use std::fs;

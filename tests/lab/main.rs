@@ -38,6 +38,7 @@ mod migration;
 mod mishaps;
 mod needrestart;
 mod nodes;
+mod operations;
 mod platforms;
 mod regressions;
 mod renewal;

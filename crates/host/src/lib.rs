@@ -39,6 +39,6 @@ pub use self::locked::{File, Locked};
 pub use self::name::{HostName, HostNameError};
 pub use self::network::OpenPorts;
 pub use self::pool::{Hosts, Target, Transport, WaitPolicy};
-pub use self::restore::{Feed, check_local_file, local_file_digest, read_local_file};
+pub use self::restore::{Download, Feed, check_local_file, local_file_digest, read_local_file};
 /// The messages of `agent.proto`.
 pub use agent_api as messages;

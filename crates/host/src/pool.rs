@@ -35,16 +35,25 @@ impl Target {
         }
     }
 
-    /// Returns true if both targets name the same address and port, directory or connector. Ignores the login user and resolves no
-    /// names.
+    /// Returns the address and port, the directory or the connector of the host. Ignores the login user and resolves no names.
+    pub fn location(&self) -> String {
+        match &self.transport {
+            Transport::Local { root } => {
+                root.components().collect::<PathBuf>().display().to_string()
+            }
+            Transport::Ssh(ssh) => format!("{} port {}", ssh.address, ssh.port),
+            Transport::Custom(connector) => format!("custom {}", connector.key()),
+        }
+    }
+
+    /// Returns true if both targets have the same [location](Self::location).
     pub fn is_same_location(&self, other: &Self) -> bool {
         match (&self.transport, &other.transport) {
-            (Transport::Local { root }, Transport::Local { root: other }) => root == other,
+            // This case needs no allocation, because each host of a large pool is compared with every other one.
             (Transport::Ssh(it), Transport::Ssh(other)) => {
-                (&it.address, it.port) == (&other.address, other.port)
+                it.address == other.address && it.port == other.port
             }
-            (Transport::Custom(it), Transport::Custom(other)) => it.key() == other.key(),
-            _ => false,
+            _ => self.location() == other.location(),
         }
     }
 

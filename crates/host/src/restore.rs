@@ -7,14 +7,15 @@ use bytes::{Bytes, BytesMut};
 use tokio::fs::File;
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::mpsc;
+use tonic::Streaming;
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 
 use sha256::Sha256;
 
 use super::messages::put_snapshot_request::Message;
 use super::messages::{
-    PrepareMemberRequest, PutSnapshotOpen, PutSnapshotRequest, ReadSnapshotRequest,
-    SwitchMemberRequest, UnpackSnapshotReply, UnpackSnapshotRequest,
+    PrepareMemberRequest, PutSnapshotOpen, PutSnapshotRequest, ReadSnapshotReply,
+    ReadSnapshotRequest, SwitchMemberRequest, UnpackSnapshotReply, UnpackSnapshotRequest,
 };
 use super::{Host, HostError, Locked};
 
@@ -113,6 +114,40 @@ impl Locked {
     }
 }
 
+/// A file of any size that is being read from a host.
+#[derive(Debug)]
+pub struct Download {
+    host: Host,
+    call: String,
+    parts: Streaming<ReadSnapshotReply>,
+}
+
+impl Host {
+    /// Begins to read a file of any size.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be opened.
+    pub async fn download(&self, path: &str) -> Result<Download, HostError> {
+        let call = format!("read {path}");
+        let request = ReadSnapshotRequest { path: path.to_owned().into() };
+        let parts = self.call(call.clone(), async |mut it| it.read_snapshot(request).await).await?;
+        Ok(Download { host: self.clone(), call, parts })
+    }
+}
+
+impl Download {
+    /// Returns the next part of the file, or `None` at its end.
+    ///
+    /// # Errors
+    /// Fails if the connection breaks or the file cannot be read.
+    pub async fn next_part(&mut self) -> Result<Option<Bytes>, HostError> {
+        match self.parts.message().await {
+            Ok(part) => Ok(part.map(|part| part.data)),
+            Err(status) => Err(self.host.explain(&self.call, &status)),
+        }
+    }
+}
+
 /// Returns the SHA-256 and the size of a file on this machine.
 ///
 /// # Errors
@@ -173,14 +208,9 @@ async fn feed(from: Feed, sender: mpsc::Sender<PutSnapshotRequest>) -> Result<()
             }
         }
         Feed::There(host, path) => {
-            let call = format!("read {path}");
-            let request = ReadSnapshotRequest { path: path.into() };
-            let mut parts =
-                host.call(call.clone(), async |mut it| it.read_snapshot(request).await).await?;
-            while let Some(part) =
-                parts.message().await.map_err(|status| host.explain(&call, &status))?
-            {
-                if sender.send(data(part.data)).await.is_err() {
+            let mut download = host.download(&path).await?;
+            while let Some(part) = download.next_part().await? {
+                if sender.send(data(part)).await.is_err() {
                     break;
                 }
             }

@@ -21,10 +21,12 @@ pub mod log;
 pub mod maintenance;
 pub mod name;
 pub mod node_pool;
+pub mod operation;
 pub mod pki;
 mod step;
 mod text;
 mod unit_hint;
 pub mod yaml;
+pub mod zones;
 
 pub use self::step::{Kind, Next, Step};

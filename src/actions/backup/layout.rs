@@ -81,7 +81,7 @@ pub(in crate::actions) fn unit(title: &str) -> String {
     format!("{}.service", service(title))
 }
 
-pub(super) fn settings_path(title: &str) -> String {
+pub(in crate::actions) fn settings_path(title: &str) -> String {
     format!("{SETTINGS}/{title}.json")
 }
 

@@ -20,7 +20,7 @@ use planner::name::Name;
 
 pub(super) use self::check::check;
 pub use self::layout::{Destination, HostLayout, RunConfig};
-pub(super) use self::layout::{SETTINGS, unit};
+pub(super) use self::layout::{SETTINGS, settings_path, unit};
 pub(in crate::actions) use self::listing::message;
 pub use self::listing::{Stored, stored, stored_in};
 pub use self::observation::HostObservation;

@@ -33,6 +33,7 @@ struct Applied {
     scheduler: Controller,
     serving_certificates: Option<Vec<ServingCertificate>>,
     recovery_recipients: Option<Vec<String>>,
+    service_endpoints: Option<serde::de::IgnoredAny>,
 }
 
 #[derive(Deserialize)]
@@ -61,6 +62,7 @@ struct Node {
     /// True if the API server is ready.
     serves: bool,
     has_recipients: bool,
+    has_service_endpoints: bool,
 }
 
 /// Returns the units of the API server, the controller manager, the scheduler, the renewal of certificates and the etcd proxy.
@@ -93,6 +95,9 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
     health.advice.extend(nodes().filter_map(|(_, it)| it.advice.clone()));
     if nodes().next().is_some() && !nodes().any(|(_, it)| it.has_recipients) {
         health.advisories.push(Advisory::NoRecoveryBundle);
+    }
+    if 1 < nodes().count() && !nodes().any(|(_, node)| node.has_service_endpoints) {
+        health.advisories.push(Advisory::DirectService);
     }
     locate(&mut health, &access.nodes);
     for (key, node) in nodes() {
@@ -186,6 +191,7 @@ impl NodeCheck<'_> {
             etcd,
             serves: answer.is_some(),
             has_recipients,
+            has_service_endpoints: self.applied.service_endpoints.is_some(),
         })
     }
 

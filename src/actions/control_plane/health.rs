@@ -184,7 +184,7 @@ fn leader(
 /// The address and TLS identity of an API server.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Server {
-    at: SocketAddr,
+    pub(super) at: SocketAddr,
     /// An IP address that is in the server's certificate.
     identity: IpAddr,
 }

@@ -27,6 +27,7 @@ mod members;
 mod observation;
 mod perform;
 mod preflight;
+pub(super) mod probe;
 mod progress;
 mod raft_snapshot;
 mod removal;

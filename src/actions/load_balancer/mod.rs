@@ -22,6 +22,7 @@ mod observation;
 mod peers;
 mod perform;
 pub(super) mod preinstall;
+pub(super) mod probe;
 mod proxy_status;
 mod run_config;
 mod start;

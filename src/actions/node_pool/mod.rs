@@ -50,7 +50,7 @@ use crate::engine::{Fleet, Run, World};
 
 /// Kind of this resource in host records.
 pub const KIND: &str = "node_pool";
-const KUBELET: &str = "kubelet.service";
+pub(super) const KUBELET: &str = "kubelet.service";
 pub(super) const UNITS: [&str; 3] = [RUNTIME, KUBELET, planner::node_pool::api_proxy::UNIT];
 
 /// Maximum time for a kubelet to become ready, including the time to pull the images of a network add-on.

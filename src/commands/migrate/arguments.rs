@@ -5,25 +5,44 @@ use std::collections::BTreeMap;
 use formats::recovery::Recipient;
 use serde_json::Value as Json;
 
-pub(super) const USAGE: &str = "\
-usage: terraform-provider-ha migrate --recipient AGE_KEY [--module SOURCE] [SSH OPTIONS] HOST
-       terraform-provider-ha migrate --snapshot [SSH OPTIONS] HOST…
+const FORMS: &str = "\
+With --recipient, the command reads one control plane host of a kubeadm cluster. It writes main.tf, kubeadm.age and report.txt into
+this directory. With --snapshot, it waits until all the control plane hosts have stopped their API servers, and saves their etcd as
+snapshot.db. Neither changes the cluster.";
 
-The first form reads a control plane host of a kubeadm cluster. It writes main.tf, kubeadm.age and report.txt into this directory.
-The second form waits until all the control plane hosts have stopped their API servers, and saves their etcd as snapshot.db.
-Neither changes the cluster.
+const SSH_OPTIONS: &str = "SSH options, as in `ssh` of the provider block";
 
-  --recipient AGE_KEY   the public age key (age1…) to which the cluster's keys are sealed
-  --module SOURCE       the source of the module in main.tf; default: ../modules/control-plane
-
-The SSH options are those of `ssh` in the provider block:
-  --user USER, --port PORT, --private-key-file FILE, --known-hosts-file FILE, --config-file FILE
-";
+/// The command line.
+#[derive(Debug, clap::Args)]
+#[command(after_help = FORMS)]
+pub(in crate::commands) struct Arguments {
+    /// The address of a control plane host. With --snapshot, name all of them
+    #[arg(value_name = "HOST", required = true, value_parser = parse_host)]
+    hosts: Vec<String>,
+    /// The public age key (age1…) to which the cluster's keys are sealed
+    #[arg(long, value_name = "AGE_KEY", value_parser = parse_recipient)]
+    recipient: Option<Recipient>,
+    /// The source of the module in main.tf
+    #[arg(long, value_name = "SOURCE", default_value = "../modules/control-plane")]
+    module: String,
+    /// Save the last snapshot of the old cluster
+    #[arg(long)]
+    snapshot: bool,
+    #[arg(long, help_heading = SSH_OPTIONS)]
+    user: Option<String>,
+    #[arg(long, help_heading = SSH_OPTIONS)]
+    port: Option<u16>,
+    #[arg(long, value_name = "FILE", help_heading = SSH_OPTIONS)]
+    private_key_file: Option<String>,
+    #[arg(long, value_name = "FILE", help_heading = SSH_OPTIONS)]
+    known_hosts_file: Option<String>,
+    #[arg(long, value_name = "FILE", help_heading = SSH_OPTIONS)]
+    config_file: Option<String>,
+}
 
 /// The work that the command line asks for.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Task {
-    Help,
     Read { host: String, recipient: Recipient, module: String },
     Snapshot { hosts: Vec<String> },
 }
@@ -31,59 +50,51 @@ pub(super) enum Task {
 /// The arguments of `ssh` in the provider block.
 pub(super) type Ssh = BTreeMap<String, Json>;
 
-/// Parses the arguments after `migrate`. An option is `--name value` or `--name=value`.
-pub(super) fn parse(mut words: impl Iterator<Item = String>) -> Result<(Task, Ssh), String> {
-    let (mut hosts, mut ssh, mut recipient, mut is_snapshot) =
-        (Vec::new(), Ssh::new(), None, false);
-    let mut module = "../modules/control-plane".to_owned();
-    while let Some(word) = words.next() {
-        let (name, attached) =
-            word.split_once('=').map_or((word.as_str(), None), |it| (it.0, Some(it.1)));
-        let mut value = || {
-            attached
-                .map(str::to_owned)
-                .or_else(|| words.next())
-                .ok_or_else(|| format!("{name} needs a value"))
-        };
-        match name {
-            "--help" | "-h" => return Ok((Task::Help, ssh)),
-            "--snapshot" => is_snapshot = true,
-            "--module" => module = value()?,
-            "--recipient" => {
-                recipient =
-                    Some(value()?.trim().parse().map_err(|why| format!("--recipient: {why}"))?);
+fn parse_host(word: &str) -> Result<String, &'static str> {
+    if word.contains('@') { Err("name the user with --user") } else { Ok(word.to_owned()) }
+}
+
+fn parse_recipient(word: &str) -> Result<Recipient, String> {
+    word.trim().parse().map_err(|why| format!("{why}"))
+}
+
+impl Arguments {
+    pub(super) fn ssh(&self) -> Ssh {
+        let text = |value: &Option<String>| value.as_deref().map(Json::from);
+        let options = [
+            ("user", text(&self.user)),
+            ("port", self.port.map(Json::from)),
+            ("private_key_file", text(&self.private_key_file)),
+            ("known_hosts_file", text(&self.known_hosts_file)),
+            ("config_file", text(&self.config_file)),
+        ];
+        options.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+    }
+
+    pub(super) fn into_task(self) -> Result<Task, &'static str> {
+        match (&self.hosts[..], self.recipient) {
+            _ if self.snapshot => Ok(Task::Snapshot { hosts: self.hosts }),
+            ([host], Some(recipient)) => {
+                Ok(Task::Read { host: host.clone(), recipient, module: self.module })
             }
-            "--port" => {
-                let port: u16 =
-                    value()?.parse().map_err(|_| "--port must be a number up to 65535")?;
-                ssh.insert("port".to_owned(), port.into());
-            }
-            "--user" | "--private-key-file" | "--known-hosts-file" | "--config-file" => {
-                ssh.insert(name[2..].replace('-', "_"), value()?.into());
-            }
-            _ if name.starts_with('-') => return Err(format!("unknown option {name}")),
-            _ if name.contains('@') => return Err(format!("{word}: name the user with --user")),
-            _ => hosts.push(word),
+            ([_], None) => Err("--recipient is missing; `age-keygen -o key.txt` creates a key"),
+            _ => Err("name only one host: the others are found through the API"),
         }
     }
-    let task = match (&hosts[..], recipient) {
-        ([], _) => return Err("no host is named".to_owned()),
-        _ if is_snapshot => Task::Snapshot { hosts },
-        ([host], Some(recipient)) => Task::Read { host: host.clone(), recipient, module },
-        ([_], None) => {
-            return Err("--recipient is missing; `age-keygen -o key.txt` creates a key".to_owned());
-        }
-        _ => return Err("name only one host: the others are found through the API".to_owned()),
-    };
-    Ok((task, ssh))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::Command;
+    use crate::commands::tests::parse;
 
     fn parsed(line: &str) -> Result<(Task, Ssh), String> {
-        parse(line.split_whitespace().map(str::to_owned))
+        let Command::Migrate(arguments) = parse(&format!("migrate {line}"))? else {
+            panic!("{line}")
+        };
+        let ssh = arguments.ssh();
+        Ok((arguments.into_task()?, ssh))
     }
 
     #[test]
@@ -96,13 +107,13 @@ mod tests {
     #[test]
     fn names_each_mistake() {
         for (line, expected) in [
-            ("", "no host"),
+            ("", "<HOST>"),
             ("a", "--recipient is missing"),
             ("a b", "only one host"),
-            ("a --user", "--user needs a value"),
-            ("a --force", "unknown option --force"),
+            ("a --user", "a value is required for '--user"),
+            ("a --force", "unexpected argument '--force'"),
             ("root@a", "--user"),
-            ("a --recipient=ssh-ed25519", "--recipient: "),
+            ("a --recipient=ssh-ed25519", "for '--recipient"),
         ] {
             let error = parsed(line).unwrap_err();
             assert!(error.contains(expected), "{line}: {error}");

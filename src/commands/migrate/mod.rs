@@ -12,7 +12,8 @@ use planner::hcl::Hcl;
 use planner::kubeadm::{BUNDLE, Obstacle, Options, REPORT, SNAPSHOT};
 use serde_json::json;
 
-use self::arguments::{Ssh, Task, USAGE};
+pub(super) use self::arguments::Arguments;
+use self::arguments::{Ssh, Task};
 use crate::actions::control_plane::seal_kubeadm_keys;
 use crate::actions::kubeadm::{save_snapshot, stopped_hosts, survey};
 use crate::actions::local_file::{create_file, read_file, replace_file};
@@ -26,12 +27,12 @@ const PAUSE: Duration = Duration::from_millis(500);
 const CHECKS: u32 = 120;
 
 /// Runs the command. The exit code is 1 if it fails or the cluster cannot be migrated, and 2 for a wrong command line.
-pub fn run() -> ExitCode {
-    let words = std::env::args_os().skip(2).map(|it| it.to_string_lossy().into_owned());
-    let (error, code) = match arguments::parse(words).map(|(task, ssh)| run_task(task, &ssh)) {
+pub(super) fn run(arguments: Arguments) -> ExitCode {
+    let ssh = arguments.ssh();
+    let (error, code) = match arguments.into_task().map(|task| run_task(task, &ssh)) {
         Ok(Ok(())) => return ExitCode::SUCCESS,
         Ok(Err(error)) => (error, 1),
-        Err(error) => (format!("{error}\n\n{USAGE}"), 2),
+        Err(error) => (format!("{error}\n\nFor more information, try '--help'."), 2),
     };
     // If standard error fails, there is nowhere else to report to.
     let _ = writeln!(io::stderr(), "error: {}", error.trim_end());
@@ -45,11 +46,8 @@ fn say(text: &str) {
 
 fn run_task(task: Task, ssh: &Ssh) -> Result<(), String> {
     let client = || from_saved_settings(&json!({ "ssh": ssh })).map_err(|it| explained(&it));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|it| it.to_string())?;
-    let result = runtime.block_on(async {
+    let result = super::block_on(async {
         match task {
-            Task::Help => say(USAGE.trim_end()),
             Task::Snapshot { hosts } => snapshot(&client()?, &hosts).await?,
             Task::Read { host, recipient, module } => {
                 let ssh = ssh.iter().map(|(name, it)| {
@@ -62,9 +60,7 @@ fn run_task(task: Task, ssh: &Ssh) -> Result<(), String> {
         }
         Ok(())
     });
-    // A hung agent must not keep the process from exiting.
-    runtime.shutdown_background();
-    result
+    result.map_err(|error| error.to_string())?
 }
 
 fn locate(client: &Client, address: &str) -> Result<Target, String> {

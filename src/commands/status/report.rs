@@ -66,6 +66,9 @@ struct LayerStatus {
     healthy: bool,
     state: LayerState,
     tolerated_failures: usize,
+    /// `None` unless all hosts have a zone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tolerates_zone_failure: Option<bool>,
     problems: Vec<String>,
     /// Findings about services that work. They do not affect `healthy`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -232,6 +235,7 @@ impl LayerStatus {
     ) -> Self {
         let host = |(name, address): (&str, &str)| {
             let (state, affected) = match diagnosis.state(at, name) {
+                _ if health.suspended.contains(name) => ("suspended", false),
                 HostState::Ok => ("ok", false),
                 HostState::Warning => ("warning", false),
                 HostState::LacksPeer => ("warning", true),
@@ -253,6 +257,7 @@ impl LayerStatus {
         };
         let advisories =
             health.advisories.iter().map(|it: &Advisory| format!("{it}. {}", it.advice()));
+        let zone_risk = known.zone_risk().map(|risk| format!("{risk}. {}", risk.advice()));
         Self {
             resource: known.resource.clone(),
             name: known.name().to_owned(),
@@ -260,7 +265,16 @@ impl LayerStatus {
             state,
             tolerated_failures: health.tolerated_failures,
             problems,
-            advice: health.advice.iter().map(ToString::to_string).chain(advisories).collect(),
+            tolerates_zone_failure: known.role().and(
+                known.zones().tolerate_failure(&health.topology.working, health.tolerated_failures),
+            ),
+            advice: health
+                .advice
+                .iter()
+                .map(ToString::to_string)
+                .chain(advisories)
+                .chain(zone_risk)
+                .collect(),
             hosts: known.hosts().map(host).collect(),
         }
     }

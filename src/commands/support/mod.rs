@@ -27,7 +27,7 @@ use crate::provider::{Client, from_saved_settings};
 use crate::shared::inventory::{self, Known, PROVIDER, explained};
 
 /// Writes the archive into the current directory and prints its path.
-pub fn run() -> ExitCode {
+pub(super) fn run() -> ExitCode {
     let (printed, code) = match write_archive() {
         Ok(path) => (io::stdout().write_all(path.as_bytes()), ExitCode::SUCCESS),
         Err(error) => (io::stderr().write_all(format!("{error}\n").as_bytes()), ExitCode::FAILURE),
@@ -37,15 +37,12 @@ pub fn run() -> ExitCode {
 
 fn write_archive() -> io::Result<String> {
     let known = inventory::known()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let failures = Failures::default();
-    let mut files = runtime.block_on(collect(&known, from_saved_settings, &failures));
+    let mut files = super::block_on(collect(&known, from_saved_settings, &failures))?;
     // The archive omits a cause that mentions a password, as those of a refused login do.
     for cause in CommonCause::group(&failures.all()) {
         writeln!(io::stderr(), "warning: cannot report on {cause}")?;
     }
-    // A hung agent must not keep the process from exiting.
-    runtime.shutdown_background();
     files.extend(logs(apply_logs(PROVIDER)?));
     let version = format!("terraform-provider-{PROVIDER} {}\n", env!("CARGO_PKG_VERSION"));
     files.insert("version.txt".to_owned(), version);

@@ -81,10 +81,10 @@ fn hosts(model: &ControlPlaneModel) -> impl Iterator<Item = (String, HostModel)>
     nodes(model).map(|(key, node)| (key.clone(), connection(&node.host)))
 }
 
-/// Returns a host without `instance_id`: a new machine at the same address is reached in the same way.
+/// Returns a host without `instance_id` and `zone`: a new machine at the same address is reached in the same way.
 fn connection(host: &Value<HostModel>) -> HostModel {
     match host.known() {
-        Some(host) => HostModel { instance_id: Value::Null, ..host.clone() },
+        Some(host) => HostModel { instance_id: Value::Null, zone: Value::Null, ..host.clone() },
         None => HostModel { address: Value::Unknown, ..HostModel::default() },
     }
 }

@@ -6,6 +6,7 @@ use host::Target;
 use planner::Kind;
 use planner::artifacts::Project;
 use planner::control_plane::{Observed, Refusal, postponed, warnings};
+use planner::zones::Asset;
 use tfplugin::api::{Context, Object, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
@@ -134,6 +135,10 @@ impl HostResource for ControlPlane {
         let mut found = Box::pin(super::upgrade::preview(client, change)).await;
         found.extend(migration::preview(client, change).await);
         found
+    }
+
+    fn asset(_: &ControlPlaneModel) -> Option<Asset> {
+        Some(Asset::ApiServers)
     }
 
     fn health_layer(client: &Client, state: &ControlPlaneModel) -> Option<Layer> {

@@ -24,6 +24,8 @@ use crate::shared::programs::warn_of_unverified_download;
 
 /// Fills in the planned state and the steps, and returns the errors and warnings.
 pub(super) fn plan(client: &Client, change: &mut Planning<OnHosts<ControlPlane>>) -> Diagnostics {
+    let common = &change.private.common;
+    change.private.unreachable.extend(&common.suspended & &common.unreachable);
     let planned = &mut change.planned;
     let prior = change.prior.as_ref().map(|it| &it.state);
     let is_lost = prior.is_some_and(|it| recovery::is_lost(it, planned, &change.private));

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use planner::Kind;
 use planner::backup::{Facts, LostHosts, Observed, Refusal};
 use planner::name::Name;
+use planner::zones::Asset;
 use tfplugin::api::{ImportKey, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
@@ -136,6 +137,10 @@ impl HostResource for EtcdBackup {
         change.private.common.approved = step_plan.approved;
         change.steps = plan_lines(&step_plan.steps);
         found
+    }
+
+    fn asset(model: &EtcdBackupModel) -> Option<Asset> {
+        model.store.is_null().then_some(Asset::Snapshots)
     }
 
     fn health_layer(_: &Client, state: &EtcdBackupModel) -> Option<Layer> {

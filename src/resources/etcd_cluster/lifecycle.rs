@@ -6,6 +6,7 @@ use host::Target;
 use planner::Kind;
 use planner::artifacts::Project;
 use planner::etcd::{ClusterId, Observed, Refusal, Settings, warnings};
+use planner::zones::Asset;
 use tfplugin::api::{Context, Object, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
@@ -139,6 +140,10 @@ impl HostResource for EtcdCluster {
     fn allows_repairs(private: &PrivateState) -> bool {
         // A member that resumes may copy the data of a corrupt leader.
         private.consistency.evidence.dispute.is_empty()
+    }
+
+    fn asset(_: &EtcdClusterModel) -> Option<Asset> {
+        Some(Asset::Quorum)
     }
 
     fn health_layer(client: &Client, state: &EtcdClusterModel) -> Option<Layer> {

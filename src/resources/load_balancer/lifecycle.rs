@@ -6,6 +6,7 @@ use host::Target;
 use planner::Kind;
 use planner::load_balancer::{Facts, Node, Observed, Refusal};
 use planner::name::{List, Name};
+use planner::zones::Asset;
 use tfplugin::api::Planning;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
@@ -108,6 +109,10 @@ impl HostResource for LoadBalancer {
         }
         change.steps = plan_lines(&step_plan.steps);
         found
+    }
+
+    fn asset(_: &LoadBalancerModel) -> Option<Asset> {
+        Some(Asset::LoadBalancers)
     }
 
     fn health_layer(_: &Client, state: &LoadBalancerModel) -> Option<Layer> {

@@ -63,6 +63,7 @@ fn registration(model: &NodePoolModel) -> Registration {
         labels: it.labels.or_default(),
         taints: taints(&it.taints),
         provider_id: it.provider_id.known().cloned(),
+        zone: it.host.or_default().zone.known().cloned(),
     };
     let mut labels = model.labels.or_default();
     labels.extend(model.cloud_provider.known().map(|it| (CLOUD_LABEL.to_owned(), it.clone())));

@@ -107,6 +107,7 @@ fn observed(
         if let Some(now) = now {
             object.matches_spec = has_same_labels
                 && (&now.labels, &now.taints) == (&node.labels, &node.taints)
+                && now.host.or_default().zone == node.host.or_default().zone
                 && (now.provider_id.is_null() || now.provider_id == node.provider_id);
             // Only the apply refuses another ID for the same machine, because the state does not show which ID the Node object has.
             if is_new_machine && !now.provider_id.is_null() && now.provider_id != node.provider_id {

@@ -1,10 +1,8 @@
 //! The Terraform operations of a resource on hosts: create, read, update, delete and import.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use planner::health::{About, Health};
-use planner::name::Name;
 use tfplugin::api::{
     Applied, Context, Created, Deleted, ImportKey, Imported, Object, Planning, Read, Resource,
     Wanted,
@@ -14,24 +12,18 @@ use tfplugin::value::Value;
 
 use super::destroy::{REMAINS_IN_STATE, destroy};
 use super::forecast::{self, has_drift, needs_no_run};
-use super::instances::{lost_hosts, new_machines};
-use super::private::{approved, forget_refresh, repair_steps};
+use super::private::{forget_refresh, repair_steps};
 use super::refresh::{
     check_after_apply, display_name, has_failed_process, refresh, update_inventory,
 };
-use super::{HostResource, InputsOf, Job, ResultOf, is_edited, protects};
+use super::runs::apply_plan;
+use super::{HostResource, ResultOf, is_edited, protects};
 use super::{records, unfinished};
-use crate::actions::health::Repairs;
-use crate::actions::layer::Layer;
-use crate::actions::{former_key, random_id};
-use crate::engine::{ClusterLock, Run, Stopped, chain, converge};
-use crate::provider::{Client, Ha, Unresolved};
+use crate::actions::random_id;
+use crate::engine::Stopped;
+use crate::provider::{Client, Ha};
 use crate::shared::explain::explain;
-use crate::shared::explain::run;
-use crate::shared::fleet::{
-    RunInputs, RunResult, await_new_machines, locked, new_members, untested_connection_warning,
-    update_host_records,
-};
+use crate::shared::fleet::{untested_connection_warning, update_host_records};
 use crate::shared::health::{excuse_disks, not_refreshed, stays_down, still_down};
 use crate::shared::import::{HostResourceIdentity, import_command};
 use crate::shared::unusable_hosts::{skipped, with_causes};
@@ -61,6 +53,12 @@ impl<R: HostResource> Resource for OnHosts<R> {
         let common = R::common(&mut change.private);
         common.findings = common.findings.clone().reconciled_with(&drift.unwrap_or_default());
         let findings = common.findings.clone();
+        if let Some(prior) = &change.prior {
+            // An apply treats a suspended host as unreachable, unless it removes or replaces that host.
+            let staying =
+                forecast::unchanged_hosts::<R>(&prior.state, &change.planned, &common.suspended);
+            common.unreachable.extend(staying);
+        }
 
         let mut found = R::plan(client, change);
         found.extend(
@@ -72,6 +70,9 @@ impl<R: HostResource> Resource for OnHosts<R> {
             found.extend(R::preview(client, change, context).await);
         }
         let prior = change.prior.as_ref().map(|it| &it.state);
+        if is_edited(prior, &change.planned) {
+            found.extend(forecast::of_zones::<R>(&change.planned));
+        }
         if prior.is_none() {
             found.extend(forecast::of_protected_object::<R>(client, &change.planned));
         }
@@ -148,6 +149,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
         if needs_no_run::<R>(&before, &wanted.planned) {
             let (state, private) = (wanted.planned, wanted.private);
             update_records::<R>(client, &state, &private, &id).await;
+            update_inventory::<R>(client, &id, &state, &BTreeMap::new());
             return Applied { state, private, diags: Diagnostics::new() };
         }
         if let Some(error) = R::check_before_apply(&before, &wanted.planned) {
@@ -269,85 +271,6 @@ impl<R: HostResource> Resource for OnHosts<R> {
         let object = Object { state, private, identity };
         let diags = records::compare_with_others::<R>(client, &object, &record).await;
         Ok(Imported { object, diags })
-    }
-}
-
-async fn apply_plan<R: HostResource>(
-    client: &Client,
-    prior: Option<&R::Model>,
-    wanted: &Wanted<OnHosts<R>>,
-    id: &str,
-    context: &Context,
-) -> Result<ResultOf<R>, Unresolved> {
-    let Wanted { planned, private, config } = wanted;
-    let inputs = R::resolve(client, &R::with_secrets(planned, config), prior, private, id)?;
-    let keys = |model| R::hosts(model).map(|it| it.key);
-    let mut awaited = new_members(prior.into_iter().flat_map(keys), keys(planned));
-    // A create stops no service, so the resources of a new cluster are created in parallel.
-    let lock = prior.and_then(|_| cluster_lock::<R>(client, &inputs));
-    let run = Run { lock, ..run(context, approved::<R>(private.clone(), prior, planned)) };
-    let lost = lost_hosts::<R>(prior, planned).into_iter().filter_map(|it| it.parse::<Name>().ok());
-    for target in lost.filter_map(|it| inputs.targets.get(&former_key(&it))) {
-        client.hosts.expect_lost(target);
-    }
-    let replaced = new_machines::<R>(prior, planned);
-    let unusable = await_new_machines(client, &inputs.targets, &replaced, &run).await;
-    if !unusable.is_empty() {
-        let stopped = Stopped::NewMachinesUnusable(unusable.keys().cloned().collect());
-        return Ok(RunResult { unusable, ..ResultOf::<R>::nothing(id.to_owned(), stopped) });
-    }
-    awaited.extend(replaced);
-    let repaired = prior.filter(|it| has_drift::<R>(it) && R::allows_repairs(private));
-    let repairs = repaired.and_then(|it| R::health_layer(client, it));
-    Ok(run_locked::<R>(client, inputs, None, repairs, &awaited, &run).await)
-}
-
-pub(super) fn cluster_lock<R: HostResource>(
-    client: &Client,
-    inputs: &InputsOf<R>,
-) -> Option<Arc<ClusterLock>> {
-    Some(Arc::new(ClusterLock::new(Arc::clone(&client.hosts), R::cluster_hosts(inputs)?)))
-}
-
-/// Locks the hosts and performs one run. The frozen and disabled services of `repairs` are repaired first.
-pub(super) async fn run_locked<R: HostResource>(
-    client: &Client,
-    inputs: InputsOf<R>,
-    destroyed: Option<&R::Model>,
-    repairs: Option<Layer>,
-    awaited: &BTreeSet<String>,
-    run: &Run,
-) -> ResultOf<R> {
-    let RunInputs { run_config, layouts, targets, locations, extra } = inputs;
-    let id = R::owner(&run_config).id.clone();
-    let mut fleet = match locked(client, targets, R::owner(&run_config), awaited, run).await {
-        Ok(fleet) => fleet,
-        Err(stopped) => {
-            run.release_lock().await;
-            return ResultOf::<R>::nothing(id, stopped);
-        }
-    };
-    let noted = unfinished::note(client, R::owner(&run_config), &fleet, &locations);
-    if let Some(layer) = repairs {
-        let mut repairs = Repairs::new(&mut fleet, &R::owner(&run_config).claim, layer.units());
-        // The planner of the resource may still repair the service, for example by rewriting its unit.
-        if let Some(stopped) = converge(&mut repairs, run).await.stopped {
-            tracing::warn!(reason = %chain(&stopped), "could not resume or enable a service");
-        }
-    }
-    let job = Job { client, run_config, layouts, extra, destroyed, awaited, run };
-    let done = R::converge(&mut fleet, job).await;
-    let (shown, unusable) = (fleet.host_keys(), fleet.failures().all());
-    fleet.release().await;
-    run.release_lock().await;
-    if done.as_ref().is_ok_and(|run_result| run_result.stopped.is_none())
-        && let (Some(inventory), Some(create)) = (&client.inventory, noted)
-    {
-        inventory.forget_create(&create);
-    }
-    match done {
-        Ok(run_result) => RunResult { locations, shown, unusable, ..run_result },
-        Err(stopped) => RunResult { unusable, ..ResultOf::<R>::nothing(id, stopped) },
     }
 }
 

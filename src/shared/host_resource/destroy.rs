@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use tfplugin::api::{Applied, Context, Deleted, Object};
 
-use super::crud::{cluster_lock, run_locked};
 use super::refresh::display_name;
+use super::runs::{cluster_lock, run_locked};
 use super::{HostResource, OnHosts, approve_for_all_hosts};
 use crate::engine::Run;
 use crate::provider::Client;

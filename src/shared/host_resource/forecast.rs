@@ -15,6 +15,7 @@ use super::{CommonPrivate, HostResource, protects};
 use crate::provider::Client;
 use crate::shared::host_key_pins::location_of;
 use crate::shared::protected_objects::Placement;
+use crate::shared::zones;
 
 /// The end of the title of each warning.
 pub(crate) const EXPECTED_FAILURE: &str = "the apply is expected to fail";
@@ -84,6 +85,12 @@ pub(crate) fn obstacles_error(obstacles: &[String]) -> Diagnostic {
         obstacles.join("; ")
     );
     Diagnostic::error("A host cannot be changed", detail)
+}
+
+/// Returns the warning for hosts that are placed so that the loss of one zone is fatal.
+pub(super) fn of_zones<R: HostResource>(planned: &R::Model) -> Option<Diagnostic> {
+    let zones = zones::zones(R::hosts(planned).map(|entry| (entry.key, entry.host)));
+    Some(zones::warning(&display_name::<R>(planned), &zones.risk(R::asset(planned)?)?))
 }
 
 /// Remembers a refreshed object if it is protected from deletion.

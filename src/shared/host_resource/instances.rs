@@ -116,6 +116,16 @@ pub(crate) fn gone_machines<R: HostResource>(
     gone_keys(&before, &Instance::all(R::hosts(planned)))
 }
 
+/// Returns true for each entry of `before` whose machine is gone by the rule of [`gone_machines`]. Keys may repeat.
+pub(crate) fn are_gone<'a>(
+    before: impl Iterator<Item = (&'a str, &'a Value<HostModel>)>,
+    now: impl Iterator<Item = (&'a str, &'a Value<HostModel>)>,
+) -> Vec<bool> {
+    let before: Vec<_> = before.map(|(key, host)| Instance::new(key, host)).collect();
+    let now: Vec<_> = now.map(|(key, host)| Instance::new(key, host)).collect();
+    before.iter().map(|machine| machine.is_gone(&before, &now)).collect()
+}
+
 fn gone_keys(before: &[Instance], now: &[Instance]) -> BTreeSet<String> {
     before.iter().filter(|it| it.is_gone(before, now)).map(|it| it.key.clone()).collect()
 }

@@ -8,15 +8,17 @@ pub(crate) mod instances;
 mod private;
 pub(crate) mod records;
 mod refresh;
+mod runs;
+mod stopped_runs;
 mod tolerance;
 pub(crate) mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::error::Error;
 use std::future::Future;
 
 use host::Target;
 use planner::Kind;
+use planner::zones::Asset;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tfplugin::api::{Context, ImportKey, Object, Planning};
@@ -35,6 +37,7 @@ pub(crate) use self::diagnostics::{
 use self::instances::new_machines;
 pub(crate) use self::instances::possibly_replaced_hosts;
 pub(crate) use self::private::CommonPrivate;
+pub(crate) use self::stopped_runs::{join, stopped_by_unreachable_hosts};
 pub(crate) use self::tolerance::Tolerance;
 use super::fleet::{RunInputs, RunResult};
 use super::health::Refreshed;
@@ -152,6 +155,14 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
     /// Returns the services that the health check covers. Returns `None` after an import, until a refresh has read the CA from the
     /// hosts.
     fn health_layer(client: &Client, state: &Self::Model) -> Option<Layer>;
+    /// Returns what the resource loses if too many of its hosts fail together, for the advice about zones.
+    fn asset(_model: &Self::Model) -> Option<Asset> {
+        None
+    }
+    /// Returns the hosts that know which hosts of this resource are suspended, unless its own hosts do.
+    fn witnesses(_run_config: &Self::RunConfig) -> Option<&Fleet> {
+        None
+    }
     /// Updates the state from the files and records on the hosts, and returns the differences. The health of the services is checked separately.
     fn observe(
         fleet: &Fleet,
@@ -346,38 +357,4 @@ pub(crate) struct PlannedSteps<Step, Refusal, Observed = ()> {
     pub(crate) refusal: Option<Refusal>,
     /// The assumed state of the hosts before the first step.
     pub(crate) observed: Observed,
-}
-
-/// Implements [`HostResource::stopped_by_unreachable_hosts`]. `is_about_missing_host` recognises the refusals that an unreachable host causes. `is_blank`
-/// recognises a host without any trace of the resource, which must therefore be a different machine than before.
-pub(crate) fn stopped_by_unreachable_hosts<R: HostResource, Refusal: Error + 'static>(
-    run_result: &ResultOf<R>,
-    before: &R::Model,
-    is_about_missing_host: impl Fn(&Refusal) -> bool,
-    is_blank: impl Fn(&R::HostObservation) -> bool,
-) -> bool {
-    let refusal = run_result.stopped.as_ref().and_then(Stopped::refusal);
-    let was_there = |key: &String| R::hosts(before).any(|it| it.key == key);
-    let is_other = |(key, observation): (&String, &R::HostObservation)| {
-        was_there(key) && is_blank(observation)
-    };
-    refusal.is_some_and(is_about_missing_host) && !run_result.observations.iter().any(is_other)
-}
-
-/// Updates the map of hosts after a run that stopped early. Adds each planned host for which `serves` is true. Keeps a host that is no
-/// longer planned only if `remains` is true for it.
-pub(crate) fn join<Part: Clone>(
-    parts: &mut Value<BTreeMap<String, Part>>,
-    planned: &Value<BTreeMap<String, Part>>,
-    serves: impl Fn(&String) -> bool,
-    remains: impl Fn(&String) -> bool,
-) {
-    let (mut now, planned) = (parts.or_default(), planned.or_default());
-    now.retain(|key, _| planned.contains_key(key) || remains(key));
-    for (key, part) in planned {
-        if !now.contains_key(&key) && serves(&key) {
-            now.insert(key, part);
-        }
-    }
-    *parts = Value::Known(now);
 }

@@ -24,6 +24,9 @@ pub(crate) struct CommonPrivate {
     /// The hosts that the last refresh could not check, and that no run has seen since.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) unreachable: BTreeSet<String>,
+    /// The hosts that were out of service on purpose at the last refresh.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) suspended: BTreeSet<String>,
 }
 
 /// Forgets the results of the last refresh that a successful run has made outdated.
@@ -34,6 +37,7 @@ pub(super) fn forget_refresh<R: HostResource>(
 ) {
     let common = R::common(private);
     common.findings = Findings::default();
+    common.suspended.retain(|key| !run_result.observations.contains_key(key));
     common.unreachable.retain(|key| {
         !run_result.observations.contains_key(key) && R::hosts(state).any(|it| it.key == key)
     });

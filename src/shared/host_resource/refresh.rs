@@ -4,18 +4,21 @@ use std::collections::BTreeMap;
 
 use crate::shared::health::dated;
 use planner::health::{Fault, Health};
+use planner::zones::Asset;
 use serde_json::{Map, json};
 use tfplugin::api::{Applied, Context, Read};
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::model::Model as _;
 use tfplugin::value::Value;
 
+use super::runs::with_witnesses;
 use super::{HostResource, OnHosts};
 use crate::actions::layer::Layer;
 use crate::provider::{Client, Unresolved};
 use crate::shared::fleet::fleet;
 use crate::shared::health::{advice, deadline, report, soon, unhealthy};
 use crate::shared::hosts::HostConfig;
+use crate::shared::inventory::KEEPS_SNAPSHOTS;
 use crate::shared::recorded_config::{self, value_of};
 
 /// Compares the hosts with the state, and checks the health of their services.
@@ -32,6 +35,7 @@ pub(super) async fn refresh<R: HostResource>(
         Ok(mut inputs) => {
             let targets = std::mem::take(&mut inputs.targets);
             let fleet = fleet(client, targets, R::owner(&inputs.run_config));
+            let fleet = with_witnesses::<R>(fleet, &inputs.run_config);
             let check = async |layer: Option<Layer>| {
                 let health = layer.as_ref()?.check(&fleet, by).await;
                 client.checks.keep(layer?, &fleet, health.clone());
@@ -46,6 +50,7 @@ pub(super) async fn refresh<R: HostResource>(
             };
             let advice = advice(&object, &health);
             R::common(&mut private).unreachable = refreshed.unchecked.keys().cloned().collect();
+            R::common(&mut private).suspended = health.out_of_service();
             let (findings, warnings) = report(&object, refreshed, health);
             *R::drift(&mut state) = Value::Known(findings.lines());
             R::common(&mut private).findings = findings;
@@ -115,7 +120,12 @@ pub(super) fn update_inventory<R: HostResource>(
         let hosts: Map<_, _> = R::hosts(state).map(host).collect();
         let parent = attributes.get("cluster").or(attributes.get("control_plane"));
         let cluster = parent.and_then(|it| it.get("name")?.as_str());
-        json!({"name": R::name(state).known(), "cluster": cluster, "hosts": hosts})
+        let mut access =
+            json!({"name": R::name(state).known(), "cluster": cluster, "hosts": hosts});
+        if R::asset(state) == Some(Asset::Snapshots) {
+            access[KEEPS_SNAPSHOTS] = true.into();
+        }
+        access
     };
     inventory.keep(R::NAME, id, access, host_keys);
 }

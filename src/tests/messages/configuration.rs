@@ -316,7 +316,11 @@ pub(super) fn of_data_sources() -> Vec<String> {
     {
         found.extend(EtcdSnapshots.validate(&read(&it)));
     }
-    for it in [json!({}), json!({"cluster": {"name": "a"}, "control_plane": {"name": "a"}})] {
+    for it in [
+        json!({}),
+        json!({"cluster": {"name": "a"}, "control_plane": {"name": "a"}}),
+        json!({"tunnel": true, "endpoint": "a:1"}),
+    ] {
         found.extend(Kubeconfig.validate(&read(&it)));
     }
     let lookup = json!({"name": "api.example.test", "type": "A", "servers": ["10.0.0.53:0"]});

@@ -7,6 +7,7 @@ use planner::etcd::{HealthIssue, Obstacle, Refusal};
 use planner::health::clocks::{Offset, check_for_certificates};
 use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Peer, Problem};
 use planner::node_pool::sysctl::{self, Overridden};
+use planner::operation::mark::Purpose;
 use rcgen::{CertificateParams, DnType, KeyPair, date_time_ymd};
 use tfplugin::diagnostics::Diagnostics;
 
@@ -36,6 +37,8 @@ pub(super) fn all() -> Vec<String> {
         ("etcd", Fault::Stopped),
         ("etcd", Fault::RestartLoop),
         ("etcd", Fault::Frozen),
+        ("etcd", Fault::OutOfService { purpose: Purpose::Suspended, host: s("a") }),
+        ("etcd", Fault::OutOfService { purpose: Purpose::Leaving, host: s("a") }),
         ("etcd", Fault::Disabled),
         ("etcd", Fault::NoAnswer),
         ("kube-apiserver", Fault::NotReady(vec![s("informer-sync")])),
@@ -75,6 +78,7 @@ pub(super) fn all() -> Vec<String> {
     let advisories = vec![
         Advisory::Clock(s("c"), Offset(-7_200_000_000)),
         Advisory::FullDisk(s("c")),
+        Advisory::Suspended(s("c")),
         Advisory::ReadOnlyDisk(s("c")),
         Advisory::LocalClock(Offset(400_000_000_000)),
     ];

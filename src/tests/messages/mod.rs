@@ -10,6 +10,7 @@
 //! | diagnostics about hosts and name servers | `hosts`, `dns` |
 //! | problems of services | `health` |
 //! | node pools and maintenance | `nodes` |
+//! | operations, `ha_machines` and zones | `operations` |
 
 mod causes;
 mod configuration;
@@ -17,6 +18,7 @@ mod dns;
 mod health;
 mod hosts;
 mod nodes;
+mod operations;
 mod refusals;
 mod sources;
 
@@ -55,6 +57,7 @@ fn lists_every_message() {
             vec![planner::control_plane::SharedCa { control_plane: s("prod") }.to_string()]
         }),
         chapter("Nodes and maintenance", nodes::all()),
+        chapter("Operations and leaving machines", async { operations::all() }),
         chapter("An apply or destroy that failed", hosts::runs()),
         chapter("Reasons for a failed apply", async { hosts::stops() }),
         chapter("After a destroy", async { hosts::uncleaned_host_warnings() }),

@@ -26,7 +26,7 @@ const SOURCES: &[&str] = &["src", "crates"];
 const EXCLUDED: &[&str] = &[
     "ha-agent", "pages",
     "api", "isolate.rs", "log", "model", "serve", "service", "types.rs", "value", "wire",
-    "support", "inventory.rs",
+    "support", "operate", "inventory.rs",
     "examples", "fake", "fake.rs", "fake_engine", "fault_injection", "messages", "simulate", "tables", "testkit", "tests", "tests.rs",
 ];
 

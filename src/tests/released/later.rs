@@ -31,13 +31,13 @@ use super::{
     OnHosts, drift_of_files, keeps_object, keeps_text, private, terraform_with,
 };
 use crate::actions::holders;
-use crate::actions::maintenance::{self, Maintenance};
 use crate::actions::node_pool::{DrainPolicy, Pool};
+use crate::actions::operation::maintenance::{self, Maintenance};
 use crate::engine::record::Record;
 use crate::engine::{ApprovedChanges, Fleet, Run, World as _};
 use crate::resources::maintenance::HostMaintenance;
 use crate::resources::node_pool::NodePool;
-use crate::shared::control_plane_access::session;
+use crate::resources::operations::Layers;
 use crate::shared::etcd_access;
 use crate::shared::explain::run;
 use crate::shared::host_resource::HostResource;
@@ -284,20 +284,20 @@ async fn maintenance_phase(release: Release, note: &str, id: &str) -> Maintenanc
     let client = cluster.client();
     let attributes = &object["attributes"];
     let etcd = Value::Known(model(&attributes["etcd"]));
-    let open_etcd = || etcd_access::open(&etcd, &Path::root("etcd"), &client).unwrap();
-    let config = maintenance::RunConfig {
+    let control_plane = Value::Known(model(&attributes["control_plane"]));
+    let layers =
+        Layers { etcd: etcd.clone(), control_plane, ..Layers::default() }.open(&client).unwrap();
+    let request = maintenance::Request {
         id: id.to_owned(),
         order: vec!["a".to_owned()],
         command: Vec::new(),
         reboots: false,
-        drain: DrainPolicy { timeout: Duration::ZERO, force: false },
-        session: session(&Value::Known(model(&attributes["control_plane"])), &client).unwrap(),
-        etcd: open_etcd(),
-        balancer: None,
+        drain: DrainPolicy::default(),
     };
-    let (mut fleet, run) = (open_etcd().1, new_run());
+    let (_, mut fleet) = etcd_access::open(&etcd, &Path::root("etcd"), &client).unwrap();
+    let run = new_run();
     fleet.lock(&BTreeSet::new(), run.by).await.unwrap();
-    Maintenance::new(&mut fleet, config, &run).observe().await.unwrap().hosts[0].phase
+    Maintenance::new(&layers, &mut fleet, &request, &run).observe().await.unwrap().hosts[0].phase
 }
 
 async fn reads_maintenance_notes(release: Release) {

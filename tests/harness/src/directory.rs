@@ -105,6 +105,19 @@ impl Directory {
         command
     }
 
+    /// Returns the provider's binary with these arguments, for the resources of this directory.
+    pub fn provider_command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(crate::paths::built().join("terraform-provider-ha"));
+        command.args(arguments).env("XDG_STATE_HOME", self.path("state-home"));
+        command.envs(self.environment.iter().map(|(name, value)| (name, value)));
+        command
+    }
+
+    /// Runs a command of the provider for the resources of this directory.
+    pub fn subcommand(&self, arguments: &[&str]) -> Run {
+        Run::new(&arguments.join(" "), &self.provider_command(arguments).output().unwrap())
+    }
+
     /// Runs a command to completion. `what` labels its output in failure messages.
     pub fn output(&self, what: &str, mut command: Command) -> Run {
         Run::new(what, &command.output().unwrap_or_else(|err| self.engine.explain(&err)))

@@ -39,6 +39,11 @@ impl Engine {
         (1, 12) <= self.version()
     }
 
+    /// Returns true if the engine can parse `action` blocks.
+    pub fn knows_actions(self) -> bool {
+        self == Self::Terraform && (1, 14) <= self.version()
+    }
+
     /// Returns the major and minor version.
     fn version(self) -> (u32, u32) {
         let mut asked = self.command();

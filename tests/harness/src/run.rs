@@ -27,6 +27,13 @@ impl Run {
         Self { code: output.status.code(), stdout: output.stdout.clone(), text, flat }
     }
 
+    /// Asserts this exit status.
+    #[track_caller]
+    pub fn exits_with(self, code: i32) -> Self {
+        assert_eq!(self.code, Some(code), "{}", self.text);
+        self
+    }
+
     /// Asserts the exit status 0.
     #[track_caller]
     pub fn succeeds(self) -> Self {

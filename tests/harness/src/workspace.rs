@@ -111,14 +111,6 @@ impl Workspace {
         self.subcommand(&["status"])
     }
 
-    /// Runs a command of the provider for the resources of this workspace.
-    pub fn subcommand(&self, arguments: &[&str]) -> Run {
-        let mut command = Command::new(paths::built().join("terraform-provider-ha"));
-        command.args(arguments).env("XDG_STATE_HOME", self.path("state-home"));
-        command.envs(self.environment.iter().map(|(name, value)| (name, value)));
-        Run::new(arguments[0], &command.output().unwrap())
-    }
-
     /// Reads an object from its file, bypassing the provider.
     pub fn object(&self, name: &str) -> Option<Value> {
         let json = fs::read(self.object_path(name)).ok()?;

@@ -1,6 +1,7 @@
 //! Tests of `examples/cluster` with real kubelets, containerd, kube-proxy, CoreDNS and flannel. `scripts/lab-pod-images` builds the
 //! images.
 
+mod bastion;
 mod ca_rotation;
 mod conformance;
 mod join;

@@ -17,8 +17,12 @@ pub enum Advisory {
     FullDisk(String),
     /// That disk of this host is read-only.
     ReadOnlyDisk(String),
+    /// An operator has suspended this host.
+    Suspended(String),
     /// No member of the etcd cluster has the settings of a backup.
     NoBackup,
+    /// The Service `kubernetes` leads straight to the API servers. That matters only in a cluster with nodes.
+    DirectService,
     /// The control plane has no `recovery_recipients`.
     NoRecoveryBundle,
 }
@@ -36,7 +40,8 @@ impl Advisory {
             }
             Self::FullDisk(host) => Some(format!("The disk of {host} is full")),
             Self::ReadOnlyDisk(host) => Some(format!("The disk of {host} is read-only")),
-            Self::NoBackup | Self::NoRecoveryBundle => None,
+            Self::Suspended(host) => Some(format!("The host {host} is suspended")),
+            Self::NoBackup | Self::DirectService | Self::NoRecoveryBundle => None,
         }
     }
 
@@ -55,8 +60,14 @@ impl Advisory {
             Self::ReadOnlyDisk(_) => {
                 "An apply treats a host on which it cannot write as unreachable. Look for disk errors with `dmesg` there, and repair or replace the host."
             }
+            Self::Suspended(_) => {
+                "It counts as a failed host, and no apply starts its services. `terraform-provider-ha resume HOST` puts it back into service."
+            }
             Self::NoBackup => {
                 "Deleted or lost data cannot be restored. Set `backup` in the module, or add an `ha_etcd_backup`."
+            }
+            Self::DirectService => {
+                "If a host dies, their watches wait 45 s. Set `service_through_load_balancer = true` in the module, or `service_endpoints`."
             }
             Self::NoRecoveryBundle => {
                 "If all nodes are lost, so are the CAs and the key of the Secrets. Set `recovery_recipients`, and keep a copy of `recovery_bundle`."
@@ -78,7 +89,11 @@ impl fmt::Display for Advisory {
             Self::ReadOnlyDisk(host) => {
                 write!(f, "{host}: the disk with {AGENT_STATE} is read-only")
             }
+            Self::Suspended(host) => write!(f, "{host} is suspended"),
             Self::NoBackup => f.write_str("the cluster has no backup"),
+            Self::DirectService => {
+                f.write_str("pods reach the API servers without the load balancers")
+            }
             Self::NoRecoveryBundle => f.write_str("the keys have no recovery bundle"),
         }
     }

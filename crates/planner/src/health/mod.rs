@@ -2,12 +2,14 @@
 //!
 //! A refresh, the status data sources and the `status` command all report the same [`Health`].
 
+mod absence;
 mod advisory;
 pub mod clocks;
 pub mod diagnosis;
 mod expiry;
 mod finding;
 mod problem;
+mod remedy;
 pub mod repair;
 mod service;
 mod unusable;
@@ -15,6 +17,7 @@ mod unusable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+pub use self::absence::Absent;
 pub use self::advisory::Advisory;
 pub use self::expiry::{Expiring, Expiry};
 pub use self::finding::{About, Finding, Findings};
@@ -33,6 +36,8 @@ pub struct Health {
     pub advice: Vec<Problem>,
     /// Advice that concerns no single service.
     pub advisories: Vec<Advisory>,
+    /// The hosts that are suspended. They are not in `hosts`, and count as failed.
+    pub suspended: BTreeSet<String>,
     /// Certificates that only the user can replace.
     pub expiries: Vec<Expiry>,
     /// Active alarms of etcd, such as "b: NOSPACE".
@@ -50,6 +55,8 @@ pub struct Health {
 pub struct Topology {
     /// The IP address of each host, if it is known.
     pub addresses: BTreeMap<String, IpAddr>,
+    /// The zone of each host that has one.
+    pub zones: BTreeMap<String, String>,
     /// The port at which the next layer uses the hosts.
     pub port: u16,
     /// The hosts on which the main service does its work.

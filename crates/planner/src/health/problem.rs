@@ -1,4 +1,4 @@
-//! The problems that a service can have, with their descriptions and remedies.
+//! The problems that a service can have, with their descriptions.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -8,6 +8,7 @@ use super::Finding;
 use crate::log::{Run, decisive_line};
 use crate::name::List;
 use crate::node_pool::sysctl::Overridden;
+use crate::operation::mark::Purpose;
 
 /// An API server creates the certificate of its loopback client when it starts, and never renews it
 /// (`server/options/serving_with_loopback.go` in `k8s.io/apiserver`).
@@ -42,6 +43,13 @@ pub struct Peer {
 pub enum Fault {
     /// No process runs, and none is being started.
     Stopped,
+    /// The services of the host were stopped on purpose, and no apply may start them.
+    OutOfService {
+        /// The reason.
+        purpose: Purpose,
+        /// The name under which the host was taken out of service.
+        host: String,
+    },
     /// The process exits again and again.
     RestartLoop,
     /// The process is stopped by a signal or by the cgroup freezer.
@@ -190,6 +198,12 @@ impl Fault {
     pub fn headline(&self) -> String {
         match self {
             Self::Stopped => "does not run",
+            Self::OutOfService { purpose: Purpose::Suspended, .. } => {
+                "is out of service, because the host is suspended"
+            }
+            Self::OutOfService { purpose: Purpose::Leaving, .. } => {
+                "is out of service, because Terraform was about to destroy the machine"
+            }
             Self::RestartLoop => "exits at every start",
             Self::Frozen => "is frozen",
             Self::Disabled => "is disabled and will not start at the next boot",
@@ -256,70 +270,6 @@ impl Fault {
                 | Self::VrrpFault
                 | Self::UnheldAddress(_)
         )
-    }
-
-    /// Returns the next action.
-    pub fn advice(&self, service: &str) -> String {
-        match self {
-            Self::Stopped | Self::Frozen | Self::NoAnswer | Self::NotReady(_) => {
-                format!("Run `terraform apply`, which repairs this. If Terraform cannot run, use `systemctl restart {service}` there.")
-            }
-            Self::Disabled => "Run `terraform apply`, which enables the service without a restart.".to_owned(),
-            Self::RestartLoop => {
-                format!("Run `terraform apply`, which repairs edited files and damaged etcd data. If the service still exits, `journalctl -u {service}` on that host shows why.")
-            }
-            Self::OutOfDisk | Self::DiskNearlyFull { .. } => {
-                "Free space on that disk, or enlarge it. `df -h` on the host shows the usage.".to_owned()
-            }
-            Self::ReadOnlyDisk => {
-                "Look for disk errors with `dmesg` on that host. Repair the file system and mount it for writing, or replace the host.".to_owned()
-            }
-            Self::OutOfMemory => "Free memory on that host, or add more memory.".to_owned(),
-            Self::CutOff { .. } | Self::Unreached { .. } => {
-                "If the other service runs, check the firewall and the routes on both sides, with `nft list ruleset` or `iptables -S`. The service reconnects without an apply.".to_owned()
-            }
-            Self::NoQuorum => {
-                "Bring back the other members: start their hosts, and apply if their etcd is stopped. Only if their data is lost for good, set `restore` with `from = \"survivor\"`.".to_owned()
-            }
-            Self::Lags => {
-                "Run `terraform apply`. It rebuilds a minority that lags from the other members, and otherwise asks you to choose the data to keep.".to_owned()
-            }
-            Self::NoRunc => "Reinstall the package `runc` on that host.".to_owned(),
-            Self::SharedAddress(_) => {
-                "The nodes do not receive each other's VRRP advertisements. Allow VRRP (IP protocol 112) between their addresses; all but one then release the virtual IP.".to_owned()
-            }
-            Self::ForeignHolder(_) => {
-                "If a host that was removed with `lost_hosts` has come back, switch it off and reinstall it. Otherwise take the address from that machine. `ip neighbour` on a node may show its own IP address next to its MAC address.".to_owned()
-            }
-            Self::UnheldAddress(_) | Self::VrrpFault => {
-                format!("Check the network interface and the proxy on that host. `journalctl -u {service}` shows why keepalived waits.")
-            }
-            Self::QuotaNearlyFull(_) => {
-                "At 100 % etcd refuses writes. Raise `quota_backend_bytes` and apply. If much was deleted, run `etcdctl defrag` on one member at a time instead.".to_owned()
-            }
-            Self::LoopbackExpires(_) => {
-                format!("Run `systemctl restart {service}` on one host at a time. An upgrade or a reboot also renews the certificate.")
-            }
-            Self::RestartPending(_) => {
-                format!("Run `systemctl restart {service}` on one host at a time, or a round of `ha_maintenance`. Clients of the restarted host have to connect again.")
-            }
-            Self::LacksProxy { is_in_unit: true } => {
-                "Change `restart_triggers` of the control plane, and apply. That restarts one node at a time.".to_owned()
-            }
-            Self::LacksProxy { is_in_unit: false } => {
-                "Apply the etcd cluster and the control plane while every member runs. The proxy cannot be used with `--egress-selector-config-file`, or if the name constraints of etcd's CA forbid the DNS name `etcd-member`.".to_owned()
-            }
-            Self::SilentPeer { .. } => {
-                "Allow that TCP port between the load balancers. Without it the virtual IP still moves when its holder fails, but watches notice that only after 30 s or more. A node that reaches the others, but admits none of them, does not take the address while they work.".to_owned()
-            }
-            Self::Withholds(_) => {
-                "Make that host a node, or repair its kube-proxy and pod network. Until then, its API server gets new clients only if no other is available.".to_owned()
-            }
-            Self::NearlyFull(_) => {
-                "Raise `max_connections` and apply. At the limit, HAProxy makes new clients wait, and Nginx turns them away.".to_owned()
-            }
-            Self::Sysctl(it) => it.advice(),
-        }
     }
 
     pub(super) fn measurement(&self) -> Option<String> {

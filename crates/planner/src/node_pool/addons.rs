@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::ClusterSettings;
 use super::addon_versions::{ANNOTATION, AddonVersions, FIRST_COREDNS};
+use super::node::ZONE_LABEL;
 use super::objects::{KUBECONFIG, Object, SYSTEM, binding, config_map, grant, joined, kubeconfig};
 use crate::control_plane::Version;
 
@@ -114,6 +115,10 @@ fn coredns(cluster: &ClusterSettings, registry: &str, version: &str) -> Vec<Obje
     let (at, (account, subjects)) = ((SYSTEM, "coredns"), account("coredns"));
     let labels = json!({ "k8s-app": "kube-dns" });
     let config = config_map(at, &json!({ "Corefile": corefile(&cluster.domain) }));
+    let spread_over = |keys: &[&str]| {
+        let term = |key: &&str| json!({ "weight": 100, "podAffinityTerm": { "labelSelector": { "matchLabels": labels }, "topologyKey": key } });
+        json!({ "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": keys.iter().map(term).collect::<Vec<_>>() } })
+    };
     let pod = json!({
         "serviceAccountName": "coredns",
         "priorityClassName": "system-cluster-critical",
@@ -123,10 +128,7 @@ fn coredns(cluster: &ClusterSettings, registry: &str, version: &str) -> Vec<Obje
             { "key": "CriticalAddonsOnly", "operator": "Exists" },
             { "key": "node-role.kubernetes.io/control-plane", "operator": "Exists" },
         ],
-        "affinity": { "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [{
-            "weight": 100,
-            "podAffinityTerm": { "labelSelector": { "matchLabels": labels }, "topologyKey": "kubernetes.io/hostname" },
-        }] } },
+        "affinity": spread_over(&["kubernetes.io/hostname"]),
         "containers": [{
             "name": "coredns",
             "image": format!("{registry}/coredns/coredns:v{version}"),
@@ -148,6 +150,10 @@ fn coredns(cluster: &ClusterSettings, registry: &str, version: &str) -> Vec<Obje
     if version != FIRST_COREDNS {
         deployment["metadata"]["annotations"][ANNOTATION] = version.into();
     }
+    let mut deployment = Object::new("apps/v1", "Deployment", at, deployment);
+    // The digest does not cover the zones, so that an update of the provider replaces no pod. They come with the next real change.
+    deployment.body["spec"]["template"]["spec"]["affinity"] =
+        spread_over(&["kubernetes.io/hostname", ZONE_LABEL]);
     let ports = [("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP")]
         .map(|it| json!({ "name": it.0, "port": it.1, "protocol": it.2 }));
     let service = json!({
@@ -166,7 +172,7 @@ fn coredns(cluster: &ClusterSettings, registry: &str, version: &str) -> Vec<Obje
         binding,
         config,
         Object::new("v1", "Service", (SYSTEM, "kube-dns"), service),
-        Object::new("apps/v1", "Deployment", at, deployment),
+        deployment,
         Object::new("policy/v1", "PodDisruptionBudget", at, json!({ "spec": budget })),
     ]
 }

@@ -10,7 +10,7 @@ const DNS_BUDGET_TIMEOUT: Duration = Duration::from_secs(45);
 const FORCED_DELETE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Timeout and force setting of a drain.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct DrainPolicy {
     /// Maximum wait for disruption budgets to allow evictions, and for pods to terminate.
     pub timeout: Duration,

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-pub use self::registration::{NodeRegistration, Registration, Taint};
+pub use self::registration::{NodeRegistration, Registration, Taint, ZONE_LABEL};
 use super::Cordon;
 use crate::host::MachineId;
 use crate::kubernetes::{Metadata, api_types};

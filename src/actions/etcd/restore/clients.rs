@@ -12,6 +12,7 @@ use crate::actions::control_plane::{
     api_server_unit, follow_older_data, is_at_rest, start_after_restore,
 };
 use crate::actions::etcd::consumers::{Consumer, Consumers};
+use crate::actions::marks;
 use crate::engine::{Fleet, chain, most_severe};
 
 /// A function that returns the hosts of a recorded control plane, or `None` if the record does not allow connecting to them.
@@ -108,6 +109,9 @@ impl Restore<'_, '_> {
                 .fleet
                 .some(&all, async |_, host| match change {
                     Change::Start { generation } => {
+                        if marks::read(&host).await?.own.is_some() {
+                            return Ok(());
+                        }
                         if let Some(minor) = minor
                             && !follow_older_data(&host, &name, minor).await?
                         {

@@ -1,11 +1,13 @@
 //! Random sequences with a careless operator, who combines any edit with any earlier mishap and applies every plan that passes.
 //!
 //! The operator follows no advice, so most sequences end with a broken cluster. The only rule is that of the [judge](judge): no plan that
-//! has passed loses an acknowledged write without saying so. `SEEDS=3,10-19` in the environment selects sequences, and
+//! has passed loses an acknowledged write without saying so. Every third sequence has `ha_machines`, and some of its
+//! applies are killed after that resource has taken machines out of service. `SEEDS=3,10-19` in the environment selects sequences, and
 //! `CHANGES=1` prints what they change on the hosts.
 
 mod config;
 mod edits;
+mod guard;
 mod judge;
 mod mishaps;
 
@@ -19,6 +21,7 @@ use testkit::sequences::{Machine, selected_seeds};
 use tokio::runtime::{Builder, Runtime};
 
 use self::config::{Config, NODES};
+use self::guard::Guard;
 use self::judge::{Judge, Verdict};
 use self::mishaps::ETCD;
 use super::workspace::Workspace;
@@ -60,6 +63,7 @@ enum Event {
     PlanRefused,
     ApplySucceeded,
     ApplyFailed,
+    MachinesLeft,
     MajorityDestroyed,
     Restored,
     Upgraded,
@@ -73,7 +77,7 @@ impl Counts {
     /// Asserts that every kind of event is common. A provider that refused everything would lose no data either.
     #[track_caller]
     fn assert_is_varied(&self) {
-        assert!(self.0.len() == 6 && self.0.values().all(|count| 10 <= *count), "{self:?}");
+        assert!(self.0.len() == 7 && self.0.values().all(|count| 10 <= *count), "{self:?}");
     }
 }
 
@@ -103,6 +107,8 @@ fn run(seeds: impl IntoIterator<Item = u64>) -> Counts {
             workspace: Workspace { machines: checkpoint.resume(), ..created.workspace.clone() },
             config: created.config.clone(),
             judge: Judge::default(),
+            guard: (seed % 3 == 1).then(Guard::new),
+            has_anonymous_machine: false,
             // Small seeds would begin with small numbers.
             rng: Rng((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)),
             theme: themes[usize::try_from(seed / 2).unwrap() % themes.len()],
@@ -132,6 +138,9 @@ struct Sequence<'a> {
     workspace: Workspace,
     config: Config,
     judge: Judge,
+    guard: Option<Guard>,
+    /// True if a member has ever lacked an `instance_id`.
+    has_anonymous_machine: bool,
     rng: Rng,
     theme: Theme,
     /// The directory with the copies of snapshots on the machine that runs Terraform.
@@ -147,6 +156,8 @@ impl<'a> Sequence<'a> {
             workspace: Workspace::new(),
             config: Config::new(),
             judge: Judge::default(),
+            guard: None,
+            has_anonymous_machine: false,
             rng: Rng(1),
             theme: Theme::Everything,
             directory: tempfile::tempdir().unwrap(),
@@ -167,6 +178,7 @@ impl<'a> Sequence<'a> {
     fn perform(&mut self, counts: &mut Counts) -> Result<(), String> {
         self.log.push(format!("{:?}", self.theme));
         self.judge.begin(&self.workspace.machines);
+        self.update_guard()?;
         self.write();
         self.take_snapshot();
         for _ in 0..ROUNDS {
@@ -226,7 +238,14 @@ impl<'a> Sequence<'a> {
         let warnings = self.workspace.etcd_warnings.clone();
         self.log.extend(warnings.lines().map(|line| format!("    {line}")));
         self.judge.read_plan(&self.workspace.machines, &self.config, &warnings);
+        let had_quorum = self.accepts_writes();
+        let Some(has_checked) = self.ask_guard(counts) else { return Ok(None) };
+        let must_keep_quorum = has_checked && had_quorum && self.leaves_nothing_to_chance();
         let destroyed = self.replace_machines();
+        if must_keep_quorum && !self.accepts_writes() {
+            return Err("`ha_machines` has let the quorum be destroyed".to_owned());
+        }
+        self.update_guard()?;
         if 2 <= destroyed {
             counts.add(Event::MajorityDestroyed);
         }
@@ -262,6 +281,50 @@ impl<'a> Sequence<'a> {
         counts.add(if has_succeeded { Event::ApplySucceeded } else { Event::ApplyFailed });
         let existing: Vec<Machine> = self.config.existing.keys().copied().collect();
         self.judge.after_apply(&self.workspace.machines, &existing, counts).map(Some)
+    }
+
+    fn accepts_writes(&self) -> bool {
+        let machines = &self.workspace.machines;
+        machines.programs().accepts_writes(&machines.hosts)
+    }
+
+    /// Returns true if `ha_machines` knows every machine, and the operator has overruled none of its checks.
+    fn leaves_nothing_to_chance(&self) -> bool {
+        self.config.restore.is_null()
+            && self.config.lost_hosts.is_empty()
+            && !self.has_anonymous_machine
+    }
+
+    /// Lets `ha_machines` act before machines are destroyed. Returns true if it has, and `None` if the apply ends here.
+    fn ask_guard(&mut self, counts: &mut Counts) -> Option<bool> {
+        self.has_anonymous_machine |=
+            self.config.members.values().any(|member| !member.has_instance_id);
+        let Some(guard) = &mut self.guard else { return Some(false) };
+        let client = self.workspace.client();
+        let arguments = self.config.guard_arguments();
+        match self.runtime.block_on(Box::pin(guard.before_machines(&client, &arguments))) {
+            Ok(true) if self.rng.one_in(4) => {
+                self.log.push("    killed before a machine was destroyed".to_owned());
+                None
+            }
+            Ok(has_checked) => {
+                if has_checked {
+                    counts.add(Event::MachinesLeft);
+                }
+                Some(has_checked)
+            }
+            Err(error) => {
+                self.log.push(format!("    the machines stay: {error}"));
+                None
+            }
+        }
+    }
+
+    fn update_guard(&mut self) -> Result<(), String> {
+        let Some(guard) = &mut self.guard else { return Ok(()) };
+        let client = self.workspace.client();
+        self.runtime
+            .block_on(Box::pin(guard.after_machines(&client, &self.config.guard_arguments())))
     }
 
     /// Destroys the machines that have left the configuration, and then creates the new ones. Returns the number of destroyed ones.

@@ -1,7 +1,9 @@
 //! Diagnoses of a stacked cluster on the hosts a, b and c, with load balancers on a and b.
 
+use std::net::{IpAddr, SocketAddr};
+
 use super::*;
-use crate::health::{Space, Topology};
+use crate::health::{Fault, Peer, Space, Topology};
 
 const ETCD: usize = 0;
 const API: usize = 1;
@@ -21,6 +23,7 @@ impl Cluster {
             let below = at.checked_sub(1).into_iter();
             let topology = Topology {
                 addresses: hosts.chars().map(|it| (it.to_string(), ip(it))).collect(),
+                zones: BTreeMap::new(),
                 port: PORTS[at],
                 working: hosts.chars().map(String::from).collect(),
                 upstream: below
@@ -196,4 +199,22 @@ fn suggests_higher_quota_unless_the_file_is_mostly_free() {
         assert!(found.causes[0].action.contains(action), "{found:?}");
         assert!(found.causes[0].details[1].contains("its quota of 64 MiB: its file has 63 MiB"));
     }
+}
+
+#[test]
+fn names_zone_whose_hosts_are_all_down() {
+    let mut it = Cluster::healthy();
+    for health in &mut it.0 {
+        let zones = [("a", "north"), ("b", "south"), ("c", "south")];
+        health.topology.zones = zones.map(|(host, zone)| (host.to_owned(), zone.to_owned())).into();
+    }
+    it.unchecked('c').reached_by_none(&[ETCD, API, BALANCER], 'c').cuts(ETCD, "a", "c");
+    it.shows(&["c cannot be checked: the host is down or cut off"], "L.F ..F ...");
+    // No host has tried to connect to b, as to a worker.
+    it.unchecked('b').reached_by_none(&[ETCD, API, BALANCER], 'b').fails(
+        ETCD,
+        "a",
+        &Fault::NoQuorum,
+    );
+    it.shows(&["the zone south is down or cut off: b, c cannot be checked"], "AFF .FF .F.");
 }

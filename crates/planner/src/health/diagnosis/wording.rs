@@ -49,6 +49,20 @@ impl Machine {
     }
 }
 
+/// Returns the one cause for all hosts of a zone.
+pub(super) fn zone_is_down(zone: &str, groups: &[CommonCause]) -> Cause {
+    let hosts: BTreeSet<_> = groups.iter().flat_map(|group| &group.hosts).collect();
+    let title = format!(
+        "the zone {zone} is down or cut off: {} cannot be checked",
+        List(&Vec::from_iter(&hosts))
+    );
+    let action = format!(
+        "Check the power and the network of that zone. Its hosts rejoin by themselves. If they are gone for good, replace or remove their entries, and set {} in the same edit.",
+        lost_hosts(hosts)
+    );
+    Cause { title, action, ..Machine::Down.cause(groups) }
+}
+
 fn lost_hosts<'a>(hosts: impl IntoIterator<Item = &'a String>) -> String {
     let quoted: Vec<_> = hosts.into_iter().map(|it| format!("{it:?}")).collect();
     format!("`lost_hosts = [{}]`", List(&quoted))

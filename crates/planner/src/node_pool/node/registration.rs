@@ -11,6 +11,8 @@ use super::{Node, POOL_LABEL, UNINITIALIZED};
 
 /// Annotation that lists the labels and taints that the pool has set, so that the pool never removes any others.
 const MANAGED: &str = "terraform-ha.io/managed";
+/// Label by which the scheduler spreads pods over failure domains.
+pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// Annotation that tells a cloud controller manager which address to keep as the node's internal IP. The kubelet sets it too, but the
 /// controller may initialise the node before the kubelet has started.
 const PROVIDED_ADDRESS: &str = "alpha.kubernetes.io/provided-node-ip";
@@ -53,6 +55,8 @@ pub struct NodeRegistration {
     pub taints: Vec<Taint>,
     /// The cloud's identifier of the machine.
     pub provider_id: Option<String>,
+    /// The zone of the host. It becomes a label, unless the user or a cloud controller manager sets that label.
+    pub zone: Option<String>,
 }
 
 /// The content of the annotation [`MANAGED`].
@@ -104,6 +108,7 @@ impl Registration {
             labels: self.labels.clone().into_iter().chain(own.labels).collect(),
             taints: merged(&self.taints, &own.taints),
             provider_id: own.provider_id,
+            zone: own.zone,
         }
     }
 
@@ -130,8 +135,16 @@ impl Node {
     /// Returns the patch that sets the configured labels and taints and keeps all others, or `None` if the node already has them. The
     /// patch sets the provider ID only if the node has none.
     pub fn register(&self, spec: &Registration, address: IpAddr) -> Option<Value> {
-        let wanted = spec.of(self.name());
+        let mut wanted = spec.of(self.name());
         let before: Managed = serde_json::from_str(self.annotation(MANAGED)).unwrap_or_default();
+        let has_foreign_zone = self.metadata.label(ZONE_LABEL).is_some()
+            && !before.labels.iter().any(|key| key == ZONE_LABEL);
+        if let Some(zone) = wanted.zone
+            && !has_foreign_zone
+            && !spec.has_cloud_controller
+        {
+            wanted.labels.entry(ZONE_LABEL.to_owned()).or_insert(zone);
+        }
         let managed =
             Managed { labels: wanted.labels.keys().cloned().collect(), taints: wanted.taints };
 

@@ -97,7 +97,7 @@ fn merges_node_settings_over_pool() {
     let own = spec(NodeRegistration {
         labels: labels(&[("tier", "db"), ("disk", "ssd")]),
         taints: taints.clone(),
-        provider_id: None,
+        ..NodeRegistration::default()
     });
     let mut node = released();
     register(&mut node, &own);
@@ -153,4 +153,26 @@ fn sets_startup_taints_only_on_new_node() {
     let mut running = released();
     register(&mut running, &spec);
     assert_eq!(read(&running).spec.taints, spec.taints);
+}
+
+#[test]
+fn labels_zone_unless_someone_else_does() {
+    let in_zone = |zone: &str| NodeRegistration {
+        zone: Some(zone.to_owned()),
+        ..NodeRegistration::default()
+    };
+    let label = |object: &Value| read(object).metadata.label(ZONE_LABEL).map(str::to_owned);
+    let mut object = released();
+    for zone in ["rack-1", "rack-2"] {
+        register(&mut object, &spec(in_zone(zone)));
+        assert_eq!(label(&object).as_deref(), Some(zone));
+    }
+    let own = NodeRegistration { labels: labels(&[(ZONE_LABEL, "mine")]), ..in_zone("rack-1") };
+    assert_eq!(label(&spec(own).new_node("w1", ADDRESS)).as_deref(), Some("mine"));
+    let in_cloud = Registration { has_cloud_controller: true, ..spec(in_zone("rack-1")) };
+    assert_eq!(label(&in_cloud.new_node("w1", ADDRESS)), None);
+
+    let mut by_hand = released();
+    by_hand["metadata"]["labels"][ZONE_LABEL] = "mine".into();
+    assert_eq!(read(&by_hand).register(&spec(in_zone("rack-1")), ADDRESS), None);
 }

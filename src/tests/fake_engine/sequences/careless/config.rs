@@ -69,6 +69,16 @@ impl Config {
         self.members.values().map(|member| (member.machine, member.id)).collect()
     }
 
+    /// Returns the arguments of `ha_machines`.
+    pub(super) fn guard_arguments(&self) -> Json {
+        let members = self.members.iter().map(|(key, member)| (key.to_string(), self.host(member)));
+        let nodes = ["x", "y"].into_iter().zip(NODES);
+        let nodes =
+            nodes.map(|(key, machine)| (key.to_owned(), json!({"address": address(machine)})));
+        let hosts: Map<_, _> = members.chain(nodes).collect();
+        json!({"hosts": hosts, "lost_hosts": self.lost_hosts, "restore_generation": self.restore["generation"]})
+    }
+
     fn host(&self, member: &Member) -> Json {
         let exists = self.existing.get(&member.machine) == Some(&member.id);
         let is_address_known = exists || member.has_static_address;

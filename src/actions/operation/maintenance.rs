@@ -7,26 +7,26 @@ use std::time::Duration;
 use formats::service::render_command;
 use host::messages::FactsRequest;
 use host::messages::service_request::Action as Service;
-use host::{File, HostError, Locked, Target};
+use host::{File, HostError, Locked};
 use planner::Next;
 use planner::maintenance::{Action, Facts, Observed, Phase, Step, Unhealthy, next};
-use planner::name::ClusterName;
 use planner::name::List;
-use planner::node_pool::Cordon;
-use planner::node_pool::node::{Drainer, Node};
+use planner::node_pool::eviction::DrainPolicy;
+use planner::node_pool::node::Drainer;
+use planner::operation::Role;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use super::control_plane::Session;
-use super::host_state::Journal;
-use super::node_pool::{DrainPolicy, drain, nodes, update_node};
-use super::{control_plane, etcd, load_balancer, split_answers};
-use crate::engine::poll;
+use super::cluster::Part;
+use super::nodes::Nodes;
+use super::view::View;
+use super::{Cluster, units};
+use crate::actions::host_state::Journal;
+use crate::actions::ownership::MAINTENANCE;
+use crate::actions::{marks, split_answers};
 use crate::engine::record::Claim;
-use crate::engine::{Fleet, MAINTENANCE_UNIT as UNIT, Run, World};
+use crate::engine::{Fleet, MAINTENANCE_UNIT as UNIT, Run, World, poll};
 
-/// The resource kind in the names of the maintenance lock and journal.
-pub const KIND: &str = super::ownership::MAINTENANCE;
 /// The end of the command's unit, which keeps package tools from asking a question or interrupting the command.
 ///
 /// `DPKG_FORCE` replaces dpkg's defaults, so it repeats them. needrestart restarts a unit that runs a replaced library, including this
@@ -41,16 +41,15 @@ RefuseManualStop=yes
 const FIRST_LIMIT: Duration = Duration::from_mins(1);
 /// Maximum wait for a host to boot and serve again.
 const RETURN_LIMIT: Duration = Duration::from_mins(20);
-const STATUS_LIMIT: Duration = Duration::from_secs(20);
 /// Timeout for starting the services of a host after the run has failed or was interrupted.
 const RESUME_LIMIT: Duration = Duration::from_mins(2);
 
-/// The maintenance to perform, and the cluster that must stay healthy meanwhile.
-#[derive(Debug)]
-pub struct RunConfig {
+/// The maintenance to perform.
+#[derive(Clone, Debug)]
+pub struct Request {
     /// The identifier of this maintenance. An apply that resumes the maintenance uses the same identifier.
     pub id: String,
-    /// The fleet keys of the hosts, in the order in which they are maintained.
+    /// The keys of the hosts, in the order in which they are maintained.
     pub order: Vec<String>,
     /// The command to run on each host. Empty if there is none.
     pub command: Vec<String>,
@@ -58,12 +57,6 @@ pub struct RunConfig {
     pub reboots: bool,
     /// The policy for draining nodes.
     pub drain: DrainPolicy,
-    /// The session with the control plane.
-    pub session: Session,
-    /// The etcd cluster of the control plane, and its hosts.
-    pub etcd: (etcd::Access, Fleet),
-    /// The name, ID and hosts of the control plane's load balancer.
-    pub balancer: Option<(ClusterName, String, Fleet)>,
 }
 
 /// The journal in which a host stores the progress of its last maintenance.
@@ -84,92 +77,115 @@ enum Note {
 impl Journal for Note {}
 
 fn claim() -> Claim {
-    Claim { kind: KIND.to_owned(), name: "host".to_owned(), id: None, given: None }
+    Claim { kind: MAINTENANCE.to_owned(), name: "host".to_owned(), id: None, given: None }
 }
 
 #[derive(Debug)]
 struct HostObservation {
-    facts: Facts,
+    phase: Phase,
+    /// True if all enabled units run.
+    runs: bool,
+    is_suspended: bool,
     boot_id: String,
+    machine_id: String,
     /// The enabled units of the host, in the order in which they are stopped.
     units: Vec<String>,
-    node: Option<Node>,
 }
 
 /// A maintenance during one run. It implements [`World`] for the maintenance planner.
 #[derive(Debug)]
 pub struct Maintenance<'a> {
+    cluster: &'a Cluster,
     fleet: &'a mut Fleet,
-    config: RunConfig,
+    request: &'a Request,
     run: &'a Run,
     observations: BTreeMap<String, HostObservation>,
+    nodes: Nodes,
     healthy_by: Instant,
 }
 
 impl<'a> Maintenance<'a> {
     /// Creates the maintenance without contacting any host.
-    pub fn new(fleet: &'a mut Fleet, config: RunConfig, run: &'a Run) -> Self {
+    pub fn new(
+        cluster: &'a Cluster,
+        fleet: &'a mut Fleet,
+        request: &'a Request,
+        run: &'a Run,
+    ) -> Self {
         Self {
+            cluster,
             fleet,
-            config,
+            request,
             run,
             observations: BTreeMap::new(),
+            nodes: Nodes::default(),
             healthy_by: Instant::now() + FIRST_LIMIT,
         }
     }
 
     /// Starts the services of the host that an unfinished run has taken out of service. Returns the hosts whose services stay
     /// stopped, because the command still runs there or a start has failed.
-    pub async fn resume_services(&mut self) -> Vec<String> {
-        let config = &self.config;
-        let are_stopped = self.fleet.each(async |key, host| {
-            let seen = config.observe(key, &host, &[]).await?;
-            Ok(match seen.facts.phase {
-                Phase::Begun | Phase::Maintained if !seen.facts.runs => {
+    pub(super) async fn resume_services(&mut self) -> Vec<String> {
+        let cluster = self.cluster;
+        let request = self.request;
+        let answers = self.fleet.each(async |key, host| {
+            let seen = request.observe(cluster, &key, &host).await?;
+            Ok(match seen.phase {
+                Phase::Begun | Phase::Maintained if !seen.runs => {
                     !matches!(timeout(RESUME_LIMIT, start(&host, &seen)).await, Ok(Ok(())))
                 }
                 phase => phase == Phase::Working,
             })
         });
-        let answers = are_stopped.await.into_iter();
-        answers.filter(|it| matches!(it.1, Ok(true))).map(|it| it.0).collect()
+        let answers = answers.await.into_iter();
+        answers
+            .filter(|(_, is_stopped)| matches!(is_stopped, Ok(true)))
+            .map(|(key, _)| key)
+            .collect()
+    }
+
+    /// Describes the first reason why no further host may be taken out of service.
+    async fn trouble(&self) -> Option<String> {
+        for (key, seen) in &self.observations {
+            let is_node_down = self.nodes.on_machine(&seen.machine_id).is_some_and(|found| {
+                !found.node.is_ready() || !found.node.has_reported(&seen.boot_id)
+            });
+            if seen.is_suspended {
+                return Some(format!("{key} is suspended"));
+            }
+            if !seen.runs || is_node_down {
+                return Some(format!("a service on {key} is stopped, or its node is not Ready"));
+            }
+        }
+        if !self.nodes.has_api() && !self.cluster.layers(Role::ControlPlane).is_empty() {
+            return Some("no API server answers".to_owned());
+        }
+        View::observe(self.cluster).await.trouble()
     }
 }
 
-impl RunConfig {
-    /// Returns the hosts that run etcd, an API server or a load balancer.
-    pub fn cluster_hosts(&self) -> impl Iterator<Item = Target> {
-        let balancer = self.balancer.iter().map(|it| &it.2);
-        [&self.etcd.1, &self.session.fleet].into_iter().chain(balancer).flat_map(Fleet::targets)
-    }
-
-    /// Lists the units in the order in which they are stopped. On stopping, keepalived hands over the virtual IP, the API server leaves
-    /// the load balancers, and etcd transfers leadership.
-    fn units(&self) -> Vec<String> {
-        let front = self
-            .balancer
-            .iter()
-            .flat_map(|it| ["keepalived", "haproxy", "nginx"].map(|unit| (unit, &it.0)));
-        let middle =
-            ["kube-scheduler", "kube-controller-manager", "kube-apiserver", "kube-etcd-proxy"]
-                .map(|it| (it, &self.session.access.name));
-        front
-            .chain(middle)
-            .chain([("etcd", &self.etcd.0.name)])
-            .map(|(unit, name)| format!("{unit}-{name}.service"))
-            .collect()
+impl Request {
+    /// Returns true if systemd can run `program` as it is written. It would take other leading characters for prefixes.
+    pub fn is_program(program: &str) -> bool {
+        !program.contains(' ')
+            && program.starts_with(|first: char| first == '/' || first.is_ascii_alphanumeric())
     }
 
     async fn observe(
         &self,
-        name: String,
+        cluster: &Cluster,
+        key: &str,
         host: &Locked,
-        nodes: &[Node],
     ) -> Result<HostObservation, HostError> {
-        let units = self.units().into_iter().chain([UNIT.to_owned()]).collect();
+        let of_layers = cluster.parts_on(key).into_iter().flat_map(Part::units);
+        let units = of_layers.chain([UNIT.to_owned()]).collect();
         let reply = host.facts(FactsRequest { units, ..FactsRequest::default() }).await?;
         let phase = match Note::of(&host.records(&[&Note::name(&claim())]).await?, &claim()) {
-            _ if reply.units.iter().any(|it| it.name == UNIT && it.active == "activating") => {
+            _ if reply
+                .units
+                .iter()
+                .any(|unit| unit.name == UNIT && unit.active == "activating") =>
+            {
                 Phase::Working
             }
             Some(Note::Done { id }) if id == self.id => Phase::Done,
@@ -181,43 +197,23 @@ impl RunConfig {
             Some(Note::None | Note::Done { .. }) => Phase::Pending,
             _ => Phase::Begun,
         };
-        let units = || reply.units.iter().filter(|it| it.enabled == "enabled");
-        let runs = units().all(|it| ["active", "activating"].contains(&it.active.as_str()));
-        let node = nodes
-            .iter()
-            .find(|node| node.machine().is_some_and(|it| it.0 == reply.machine_id))
-            .cloned();
+        let enabled: Vec<_> = reply.units.iter().filter(|unit| units::is_enabled(unit)).collect();
         Ok(HostObservation {
-            facts: Facts {
-                name,
-                phase,
-                runs,
-                cordon: node.as_ref().map(|it| it.cordon(Drainer::Maintenance)),
-            },
+            phase,
+            runs: enabled.iter().all(|unit| units::is_running(unit)),
+            is_suspended: marks::read(host).await?.own.is_some(),
             boot_id: reply.boot_id.clone(),
-            units: units().map(|it| it.name.clone()).collect(),
-            node,
+            machine_id: reply.machine_id.clone(),
+            units: enabled.iter().map(|unit| unit.name.clone()).collect(),
         })
     }
 
-    async fn trouble(&self) -> Option<&'static str> {
-        let by = || Instant::now() + STATUS_LIMIT;
-        if !etcd::status(&self.etcd.1, &self.etcd.0, by()).await.is_healthy {
-            return Some("`ha_etcd_status` is not `healthy`");
-        }
-        if !control_plane::status(&self.session.fleet, &self.session.access, by()).await.is_ready {
-            return Some("`ha_control_plane_status` is not `ready`");
-        }
-        let (name, id, fleet) = self.balancer.as_ref()?;
-        let report = load_balancer::status(fleet, name, id, STATUS_LIMIT).await;
-        let serves = report.nodes.values().all(|it| it.serves)
-            && report.backends.values().all(|it| it.state == "UP");
-        (!serves).then_some("`ha_load_balancer_status` has a node or backend that does not serve")
-    }
-
+    /// Stops the services of a host, runs the command and reboots. On stopping, keepalived hands over the virtual IP, the API server
+    /// leaves the load balancers, and etcd transfers leadership.
     async fn maintain(
         &self,
         host: &Locked,
+        parts: &[&Part],
         seen: &HostObservation,
         by: Instant,
     ) -> Result<(), HostError> {
@@ -225,11 +221,8 @@ impl RunConfig {
         if !self.command.is_empty() {
             write_unit(host, &self.command).await?;
         }
-        control_plane::stop_leaders(host, &self.session.access.name, &control_plane::CONTROLLERS)
-            .await?;
-        for unit in &seen.units {
-            host.service(Service::Stop, unit).await?;
-        }
+        units::hand_over_leases(host, parts).await?;
+        units::stop(host, &seen.units).await?;
         if !self.command.is_empty()
             && let Err(error) = run_unit(host, by).await
         {
@@ -293,10 +286,7 @@ async fn run_unit(host: &Locked, by: Instant) -> Result<(), HostError> {
 }
 
 async fn start(host: &Locked, seen: &HostObservation) -> Result<(), HostError> {
-    for unit in seen.units.iter().rev() {
-        host.service(Service::Start, unit).await?;
-    }
-    Ok(())
+    units::start(host, &seen.units).await
 }
 
 impl World for Maintenance<'_> {
@@ -305,34 +295,25 @@ impl World for Maintenance<'_> {
     type Refusal = Unhealthy;
 
     async fn observe(&mut self) -> Result<Observed, HostError> {
-        let config = &self.config;
-        let listed = nodes(&config.session).await.ok();
-        let answers = self.fleet.each(async |key, host| {
-            config.observe(key, &host, listed.as_deref().unwrap_or_default()).await
-        });
-        let (observations, unreachable) = split_answers(answers.await);
-        let serves = |it: &HostObservation| {
-            it.facts.runs
-                && it
-                    .node
-                    .as_ref()
-                    .is_none_or(|node| node.is_ready() && node.has_reported(&it.boot_id))
-        };
-        let trouble = if !unreachable.is_empty() {
-            Some(format!("{} cannot be checked", List(&unreachable.keys().collect::<Vec<_>>())))
-        } else if let Some((key, _)) = observations.iter().find(|it| !serves(it.1)) {
-            Some(format!("a service on {key} is stopped, or its node is not Ready"))
-        } else if listed.is_none() {
-            Some("no API server answers".to_owned())
-        } else {
-            config.trouble().await.map(str::to_owned)
-        };
-        let hosts = config
-            .order
-            .iter()
-            .filter_map(|it| Some(observations.get(it)?.facts.clone()))
-            .collect();
+        let cluster = self.cluster;
+        let request = self.request;
+        let answers =
+            self.fleet.each(async |key, host| request.observe(cluster, &key, &host).await).await;
+        let (observations, unreachable) = split_answers(answers);
         self.observations = observations;
+        self.nodes = Nodes::list(cluster).await;
+        let trouble = if unreachable.is_empty() {
+            self.trouble().await
+        } else {
+            Some(format!("{} cannot be checked", List(&unreachable.keys().collect::<Vec<_>>())))
+        };
+        let facts = |key: &String| {
+            let seen = self.observations.get(key)?;
+            let node = self.nodes.on_machine(&seen.machine_id);
+            let cordon = node.map(|found| found.node.cordon(Drainer::Maintenance));
+            Some(Facts { name: key.clone(), phase: seen.phase, runs: seen.runs, cordon })
+        };
+        let hosts = request.order.iter().filter_map(facts).collect();
         Ok(Observed { hosts, trouble, is_overdue: self.healthy_by < Instant::now() })
     }
 
@@ -341,30 +322,28 @@ impl World for Maintenance<'_> {
     }
 
     async fn perform(&mut self, Step(action, key): &Step) -> Result<(), HostError> {
-        let (config, seen, run) = (&self.config, &self.observations[key], self.run);
-        let done = self
-            .fleet
-            .one(key, async |_, host| match (action, &seen.node) {
-                (Action::Begin, _) => Note::Begun.put(&host, &claim()).await,
-                (Action::Drain, Some(node)) => {
-                    drain(&config.session, node.name(), Drainer::Maintenance, config.drain, run)
-                        .await
+        let Self { cluster, request, run, .. } = *self;
+        let seen = &self.observations[key];
+        let node = self.nodes.on_machine(&seen.machine_id);
+        let performed = self.fleet.one(key, async |_, host| match (action, node) {
+            (Action::Begin, _) => Note::Begun.put(&host, &claim()).await,
+            (Action::Drain, Some(node)) => {
+                node.drain(Drainer::Maintenance, request.drain, run).await
+            }
+            (Action::Drain, None) => Ok(()),
+            (Action::Maintain, _) => {
+                request.maintain(&host, &cluster.parts_on(key), seen, run.by).await
+            }
+            (Action::Start, _) => start(&host, seen).await,
+            (Action::Finish, node) => {
+                if let Some(node) = node {
+                    node.uncordon(Drainer::Maintenance).await?;
                 }
-                (Action::Drain, None) => Ok(()),
-                (Action::Maintain, _) => config.maintain(&host, seen, run.by).await,
-                (Action::Start, _) => start(&host, seen).await,
-                (Action::Finish, node) => {
-                    if let Some(node) = node {
-                        update_node(&config.session, node.name(), |it| {
-                            Some(it.set_cordon(Drainer::Maintenance, Cordon::None))
-                        })
-                        .await?;
-                    }
-                    Note::Done { id: config.id.clone() }.put(&host, &claim()).await
-                }
-            })
-            .await;
+                Note::Done { id: request.id.clone() }.put(&host, &claim()).await
+            }
+        });
+        let performed = performed.await;
         self.healthy_by = Instant::now() + RETURN_LIMIT;
-        done.map(drop)
+        performed.map(drop)
     }
 }

@@ -1,0 +1,97 @@
+//! The next action for each problem of a service.
+
+use super::Fault;
+use crate::operation::mark::Purpose;
+
+impl Fault {
+    /// Returns the next action.
+    pub fn advice(&self, service: &str) -> String {
+        let restart = restart_command(service);
+        match self {
+            Self::Stopped | Self::Frozen | Self::NoAnswer | Self::NotReady(_) => {
+                format!("Run `terraform apply`, which repairs this. If Terraform cannot run, use {restart}.")
+            }
+            Self::OutOfService { purpose: Purpose::Suspended, host } => {
+                format!("Run `terraform-provider-ha resume {host}`.")
+            }
+            Self::OutOfService { purpose: Purpose::Leaving, host } => {
+                format!("Run `terraform apply`, which goes on with the replacement or puts the host back into service. If Terraform cannot run, use `terraform-provider-ha resume {host}`.")
+            }
+            Self::Disabled => "Run `terraform apply`, which enables the service without a restart.".to_owned(),
+            Self::RestartLoop => {
+                format!("Run `terraform apply`, which repairs edited files and damaged etcd data. If the service still exits, `journalctl -u {service}` on that host shows why.")
+            }
+            Self::OutOfDisk | Self::DiskNearlyFull { .. } => {
+                "Free space on that disk, or enlarge it. `df -h` on the host shows the usage.".to_owned()
+            }
+            Self::ReadOnlyDisk => {
+                "Look for disk errors with `dmesg` on that host. Repair the file system and mount it for writing, or replace the host.".to_owned()
+            }
+            Self::OutOfMemory => "Free memory on that host, or add more memory.".to_owned(),
+            Self::CutOff { .. } | Self::Unreached { .. } => {
+                "If the other service runs, check the firewall and the routes on both sides, with `nft list ruleset` or `iptables -S`. The service reconnects without an apply.".to_owned()
+            }
+            Self::NoQuorum => {
+                "Bring back the other members: start their hosts, and apply if their etcd is stopped. Only if their data is lost for good, set `restore` with `from = \"survivor\"`.".to_owned()
+            }
+            Self::Lags => {
+                "Run `terraform apply`. It rebuilds a minority that lags from the other members, and otherwise asks you to choose the data to keep.".to_owned()
+            }
+            Self::NoRunc => "Reinstall the package `runc` on that host.".to_owned(),
+            Self::SharedAddress(_) => {
+                "The nodes do not receive each other's VRRP advertisements. Allow VRRP (IP protocol 112) between their addresses; all but one then release the virtual IP.".to_owned()
+            }
+            Self::ForeignHolder(_) => {
+                "If a host that was removed with `lost_hosts` has come back, switch it off and reinstall it. Otherwise take the address from that machine. `ip neighbour` on a node may show its own IP address next to its MAC address.".to_owned()
+            }
+            Self::UnheldAddress(_) | Self::VrrpFault => {
+                format!("Check the network interface and the proxy on that host. `journalctl -u {service}` shows why keepalived waits.")
+            }
+            Self::QuotaNearlyFull(_) => {
+                "At 100 % etcd refuses writes. Raise `quota_backend_bytes` and apply. If much was deleted, run `terraform-provider-ha defragment` instead.".to_owned()
+            }
+            Self::LoopbackExpires(_) => {
+                format!("Run {restart}. An upgrade or a reboot also renews the certificate.")
+            }
+            Self::RestartPending(_) => {
+                format!("Run {restart}, which restarts one host at a time. Clients of a restarted host have to connect again.")
+            }
+            Self::LacksProxy { is_in_unit: true } => {
+                format!("Run {restart}, which restarts one host at a time.")
+            }
+            Self::LacksProxy { is_in_unit: false } => {
+                "Apply the etcd cluster and the control plane while every member runs. The proxy cannot be used with `--egress-selector-config-file`, or if the name constraints of etcd's CA forbid the DNS name `etcd-member`.".to_owned()
+            }
+            Self::SilentPeer { .. } => {
+                "Allow that TCP port between the load balancers. Without it the virtual IP still moves when its holder fails, but watches notice that only after 30 s or more. A node that reaches the others, but admits none of them, does not take the address while they work.".to_owned()
+            }
+            Self::Withholds(_) => {
+                "Make that host a node, or repair its kube-proxy and pod network. Until then, its API server gets new clients only if no other is available.".to_owned()
+            }
+            Self::NearlyFull(_) => {
+                "Raise `max_connections` and apply. At the limit, HAProxy makes new clients wait, and Nginx turns them away.".to_owned()
+            }
+            Self::Sysctl(it) => it.advice(),
+        }
+    }
+}
+
+/// Returns the command that restarts a unit. For the layers that clients depend on, it is one that keeps the cluster available.
+fn restart_command(unit: &str) -> String {
+    let is_one_of = |prefixes: &[&str]| prefixes.iter().any(|prefix| unit.starts_with(prefix));
+    let layer = if is_one_of(&["etcd-"]) && !is_one_of(&["etcd-backup-"]) {
+        "etcd"
+    } else if is_one_of(&[
+        "kube-apiserver-",
+        "kube-controller-manager-",
+        "kube-scheduler-",
+        "kube-etcd-proxy-",
+    ]) {
+        "control-plane"
+    } else if is_one_of(&["haproxy-", "nginx-", "keepalived-"]) {
+        "load-balancer"
+    } else {
+        return format!("`systemctl restart {unit}` there");
+    };
+    format!("`terraform-provider-ha restart {layer}`")
+}

@@ -1,0 +1,137 @@
+//! The member on one host as an operation sees it, which knows only the name of the cluster.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use clients::etcd::{AlarmType, Credentials};
+use formats::defragmentation::Shortage;
+use host::messages::FactsRequest;
+use host::{Host, HostError};
+use planner::etcd::{ClusterName, MemberId};
+use tokio::time::timeout;
+
+use super::members::{Answer, ask_through, request_error};
+use crate::actions::ca_rotation::read_text;
+use crate::actions::etcd_client::{ca, certificates};
+use crate::actions::signing::ClientKey;
+use crate::engine::chain;
+
+/// The time limit for all questions to the member. Without a quorum it takes 3 s.
+const ANSWER_LIMIT: Duration = Duration::from_secs(8);
+/// The lifetime of the client certificate, which is checked only when the connection is opened.
+const LIFETIME: Duration = Duration::from_mins(10);
+
+/// A member that has answered, with an open connection to it.
+#[derive(Debug)]
+pub(in crate::actions) struct Member {
+    host: Host,
+    /// The address at which clients reach the member.
+    pub(in crate::actions) address: SocketAddr,
+    /// The data directory, as the process sees it.
+    data_dir: String,
+    answer: Answer,
+}
+
+/// Returns the units of a member in the order in which they are stopped.
+pub(in crate::actions) fn units(name: &ClusterName) -> Vec<String> {
+    let [member, _, defragmentation] = super::check::units(name);
+    vec![defragmentation, member]
+}
+
+impl Member {
+    /// Asks the member on a host. Returns `None` if it does not run or does not answer.
+    pub(in crate::actions) async fn ask(
+        host: &Host,
+        name: &ClusterName,
+    ) -> Result<Option<Self>, HostError> {
+        let [unit, ..] = super::check::units(name);
+        let facts =
+            host.facts(FactsRequest { units: vec![unit], ..FactsRequest::default() }).await?;
+        let arguments = || facts.units.iter().flat_map(|unit| &unit.arguments);
+        let flag = |prefix: &str| arguments().find_map(|argument| argument.strip_prefix(prefix));
+        let Some(address) = flag("--advertise-client-urls=https://").and_then(|it| it.parse().ok())
+        else {
+            return Ok(None);
+        };
+        let data_dir = flag("--data-dir=").unwrap_or_default().to_owned();
+        let credentials = credentials(host, name).await?;
+        let answer =
+            Box::pin(timeout(ANSWER_LIMIT, ask_through(host, address, &credentials))).await;
+        Ok(answer.ok().flatten().map(|answer| Self {
+            host: host.clone(),
+            address,
+            data_dir,
+            answer,
+        }))
+    }
+
+    pub(in crate::actions) fn id(&self) -> MemberId {
+        MemberId(self.answer.id)
+    }
+
+    /// Returns the number of voters, if this member is one of them and has a quorum.
+    pub(in crate::actions) fn voters(&self) -> Option<usize> {
+        Some(self.answer.members.as_ref()?.members.iter().filter(|it| !it.is_learner).count())
+    }
+
+    pub(in crate::actions) fn is_leader(&self) -> bool {
+        self.answer.status.is_leader
+    }
+
+    /// Returns true if the cluster has any alarm.
+    pub(in crate::actions) fn knows_alarm(&self) -> bool {
+        self.answer.alarms.iter().any(|alarm| alarm.alarm() != AlarmType::None)
+    }
+
+    /// Lists the members that have the alarm CORRUPT.
+    pub(in crate::actions) fn corrupt_members(&self) -> impl Iterator<Item = MemberId> {
+        let alarms = self.answer.alarms.iter().filter(|alarm| alarm.alarm() == AlarmType::Corrupt);
+        alarms.map(|alarm| MemberId(alarm.member_id))
+    }
+
+    /// Returns the space that the member's disk lacks for a defragmentation. `root` is the directory of a local host.
+    pub(in crate::actions) async fn shortage(
+        &self,
+        root: &str,
+    ) -> Result<Option<Shortage>, HostError> {
+        let path = self.data_dir.strip_prefix(root).unwrap_or(&self.data_dir).to_owned();
+        let facts = self
+            .host
+            .facts(FactsRequest { disks: vec![path.into()], ..FactsRequest::default() })
+            .await?;
+        let disk = facts.disks.iter().find(|disk| disk.error.is_empty());
+        Ok(disk.and_then(|disk| Shortage::find(self.answer.status.db_size_in_use, disk.available)))
+    }
+
+    /// Defragments the member. No error is transient, because a second attempt could end the process again.
+    pub(in crate::actions) async fn defragment(&self) -> Result<(), HostError> {
+        self.answer.api.defragment().await.map_err(|error| HostError::Failed {
+            host: self.host.name().clone(),
+            call: "defragment the etcd database".to_owned(),
+            reason: error.internal_error().map_or_else(|| chain(&error), str::to_owned),
+        })
+    }
+
+    /// Makes `successor` the leader. A failure is only logged: etcd tries the same when it is stopped.
+    pub(in crate::actions) async fn hand_over(&self, successor: MemberId) {
+        let explain = request_error(self.host.name().clone(), "move the etcd leader");
+        if let Err(error) = self.answer.api.move_leader(successor.0).await.map_err(explain) {
+            tracing::warn!(error = %chain(&error), "the leader is stopped without a handover");
+        }
+    }
+}
+
+/// Issues client credentials with the host's own copy of the CA.
+async fn credentials(host: &Host, name: &ClusterName) -> Result<Credentials, HostError> {
+    let failed = |reason: String| HostError::Failed {
+        host: host.name().clone(),
+        call: "issue an etcd client certificate for the provider".to_owned(),
+        reason,
+    };
+    let key = ClientKey::new().map_err(failed)?;
+    let request = key.request(&ca(name.as_str()), ("provider", ""), LIFETIME);
+    let directory = certificates(name.as_str());
+    let (certificate, trusted) =
+        tokio::try_join!(host.sign_for_client(request), read_text(host, &directory, "ca.crt"))?;
+    Credentials::new(&trusted, &certificate, &key.key()).map_err(|error| failed(error.to_string()))
+}

@@ -1,0 +1,74 @@
+//! The load balancer on one host as an operation sees it, which knows only its name.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use host::messages::FactsRequest;
+use host::{Host, HostError};
+use planner::load_balancer::{Engine, Files};
+use planner::name::ClusterName;
+
+use super::KIND;
+use super::applied::Applied;
+use super::layout::{engine_units, keepalived_unit};
+use super::proxy_status::answer;
+use crate::actions::ownership::called;
+use crate::engine::record::{Record, view};
+
+/// The age in seconds from which keepalived can take over. Before that it checks the proxy, and listens for the current holder.
+const SETTLED_AFTER: u64 = 5;
+
+/// A node whose proxy answers.
+#[derive(Clone, Debug)]
+pub(in crate::actions) struct Proxy {
+    /// True if the node holds the virtual IP.
+    pub(in crate::actions) holds_address: bool,
+    /// True if the node could take over the virtual IP now, or if there is none.
+    pub(in crate::actions) can_take_over: bool,
+    /// The backends that get clients.
+    pub(in crate::actions) up: BTreeSet<SocketAddr>,
+    /// The other backends.
+    pub(in crate::actions) down: BTreeSet<SocketAddr>,
+}
+
+/// Returns the units of a node in the order in which they are stopped. keepalived comes first, so that it hands over the virtual IP.
+pub(in crate::actions) fn units(name: &ClusterName) -> Vec<String> {
+    let proxies =
+        [Engine::Haproxy, Engine::Nginx].map(|engine| engine_units(engine, name)).concat();
+    [keepalived_unit(name)].into_iter().chain(proxies.into_iter().rev()).collect()
+}
+
+/// Asks the proxy on a host. Returns `None` if it does not answer.
+pub(in crate::actions) async fn proxy(
+    host: &Host,
+    name: &ClusterName,
+) -> Result<Option<Proxy>, HostError> {
+    let Ok(files) = Files::new(name, "", false) else { return Ok(None) };
+    let request = FactsRequest { units: vec![keepalived_unit(name)], ..FactsRequest::default() };
+    let facts = host.facts(request).await?;
+    let records = host.records(&[&called(KIND, name.as_str())]).await?;
+    let record =
+        records.first().and_then(|stored| Record::parse(stored.format, &stored.content).ok());
+    let applied: Applied = record.and_then(|record| view(&record.applied)).unwrap_or_default();
+    let status = match answer(host, applied.engine(), &files).await {
+        // A change of engine may be unfinished.
+        None => answer(host, applied.engine().other(), &files).await,
+        found => found,
+    };
+    let Some((status, _)) = status else { return Ok(None) };
+
+    let virtual_ip = applied.virtual_ip();
+    let is_settled =
+        facts.units.iter().any(|unit| unit.active == "active" && SETTLED_AFTER <= unit.age);
+    let backends = |wanted: bool| {
+        let matching = status.servers.values().filter(|it| (it.is_up && !it.is_drained) == wanted);
+        matching.map(|backend| backend.endpoint).collect()
+    };
+    Ok(Some(Proxy {
+        holds_address: virtual_ip.is_some()
+            && facts.addresses.iter().any(|own| own.address.parse().ok() == virtual_ip),
+        can_take_over: virtual_ip.is_none() || is_settled,
+        up: backends(true),
+        down: backends(false),
+    }))
+}
