@@ -1,11 +1,28 @@
 # The network load balancer in front of the API servers, and its DNS name.
 
+# The Service `kubernetes` needs addresses that do not change.
+resource "aws_eip" "api" {
+  for_each = var.subnets
+
+  domain = "vpc"
+
+  tags = { Name = "${var.name}-api-${each.key}" }
+}
+
 resource "aws_lb" "api" {
   name                             = "${var.name}-api"
   load_balancer_type               = "network"
-  subnets                          = [for subnet in aws_subnet.this : subnet.id]
   security_groups                  = [aws_security_group.load_balancer.id]
   enable_cross_zone_load_balancing = true
+
+  dynamic "subnet_mapping" {
+    for_each = var.subnets
+
+    content {
+      subnet_id     = aws_subnet.this[subnet_mapping.key].id
+      allocation_id = aws_eip.api[subnet_mapping.key].allocation_id
+    }
+  }
 
   depends_on = [aws_route_table_association.this]
 }

@@ -69,6 +69,11 @@ module "control_plane" {
     [for rule in aws_vpc_security_group_ingress_rule.api_from_machines : rule.id],
   )
 
+  # Pods reach the API through the load balancer, whose health checks then protect them too. Kubelets use a proxy on their own node,
+  # which notices a failed API server sooner than the load balancer does.
+  service_endpoints = { addresses = [for it in aws_eip.api : it.public_ip], port = 6443 }
+  node_pool         = { api_proxy = {} }
+
   # The load balancer needs two failed health checks, about 10 s, to notice that an API server is stopping. This is twice that time.
   shutdown_delay = "20s"
 

@@ -67,6 +67,7 @@ resource "aws_vpc_security_group_ingress_rule" "internal" {
     etcd        = { from = "control_plane", to = "control_plane", protocol = "tcp", ports = [2379, 2380] }
     api         = { from = "load_balancer", to = "control_plane", protocol = "tcp", ports = [6443] }
     api_service = { from = "machines", to = "control_plane", protocol = "tcp", ports = [6443] }
+    api_proxy   = { from = "machines", to = "control_plane", protocol = "udp", ports = [6443] }
     kubelet     = { from = "machines", to = "machines", protocol = "tcp", ports = [10250] }
     vxlan       = { from = "machines", to = "machines", protocol = "udp", ports = [8472] }
   }

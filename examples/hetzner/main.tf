@@ -29,7 +29,7 @@ provider "ha" {
         bucket   = var.backup_bucket.name
         region   = var.backup_bucket.location
         endpoint = "https://${var.backup_bucket.location}.your-objectstorage.com"
-        prefix   = var.name
+        prefix   = "${var.name}/"
       }
     }
   }
@@ -70,6 +70,11 @@ module "control_plane" {
   # Kubelets connect to the endpoint, so nodes wait until the load balancer forwards their connections.
   endpoint            = local.endpoint
   endpoint_depends_on = [hcloud_load_balancer_service.api.id, hcloud_load_balancer_target.api.id]
+
+  # Pods reach the API through the load balancer, whose health checks then protect them too. Kubelets use a proxy on their own node,
+  # which notices a failed API server sooner than the load balancer does.
+  service_endpoints = { addresses = [hcloud_load_balancer_network.api.ip], port = 6443 }
+  node_pool         = { api_proxy = {} }
 
   # The load balancer needs two failed health checks, about 10 s, to notice that an API server is stopping. This is twice that time.
   shutdown_delay = "20s"

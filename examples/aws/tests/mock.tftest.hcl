@@ -56,6 +56,21 @@ override_resource {
   values = { public_ip = "192.0.2.14" }
 }
 
+override_resource {
+  target = aws_eip.api["a"]
+  values = { public_ip = "192.0.2.101" }
+}
+
+override_resource {
+  target = aws_eip.api["b"]
+  values = { public_ip = "192.0.2.102" }
+}
+
+override_resource {
+  target = aws_eip.api["c"]
+  values = { public_ip = "192.0.2.103" }
+}
+
 variables {
   region         = "eu-central-1"
   admin_cidrs    = ["198.51.100.0/24"]
@@ -144,7 +159,7 @@ run "changes_image_of_one_machine_and_ssh_key" {
   }
 
   assert {
-    condition     = local.hosts["a"] == { address = "192.0.2.11", instance_id = aws_instance.this["a"].id }
+    condition     = local.hosts["a"] == { address = "192.0.2.11", instance_id = aws_instance.this["a"].id, zone = "eu-central-1a" }
     error_message = "Each host must have its Elastic IP and the ID of its instance."
   }
 }

@@ -116,7 +116,7 @@ run "changes_image_of_one_machine_and_ssh_key" {
   }
 
   assert {
-    condition     = local.hosts["a"] == { address = "192.0.2.11", instance_id = "11" }
+    condition     = local.hosts["a"] == { address = "192.0.2.11", instance_id = "11", zone = "fsn1" }
     error_message = "Each host must have its public address and the ID of its server."
   }
 }

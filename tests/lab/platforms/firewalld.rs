@@ -5,8 +5,9 @@ use harness::guide::blocks;
 use harness::lab::Lab;
 use harness::lab::stacked::Stacked;
 
-use super::{GUIDE, until_healthy};
+use super::until_healthy;
 
+const GUIDE: &str = include_str!("../../../docs/guides/firewalls.md");
 const HOSTS: [usize; 3] = [0, 1, 2];
 
 #[test]
@@ -17,7 +18,7 @@ fn serves_behind_firewalld() {
     on.lab().ssh(0, "systemctl enable --now firewalld && firewall-cmd --state");
     on.configure(&HOSTS, &[], "");
     on.at().apply_fails().prints("firewalld is active on h0");
-    on.lab().ssh(0, blocks(GUIDE, "### The firewall of a control plane host", "shell")[0]);
+    on.lab().ssh(0, blocks(GUIDE, "## The firewall of a control plane host", "shell")[0]);
     on.at().apply_until_clean().never_prints("firewalld is active");
 
     let serves = || {
