@@ -69,5 +69,5 @@ fn validates_each_guide() {
         checked.push(name);
     }
     checked.sort();
-    assert_eq!(checked, ["air-gapped", "day-2", "disaster-recovery", "getting-started", "ssh"]);
+    assert_eq!(checked, ["air-gapped", "disaster-recovery", "getting-started", "ssh"]);
 }

@@ -70,8 +70,7 @@ fn lists_supported_minors() {
 
 #[test]
 fn finds_test_of_each_claim() {
-    let guides = repository().join("docs/guides");
-    let page = fs::read_to_string(guides.join("features.md")).unwrap();
+    let page = fs::read_to_string(repository().join("docs/features.md")).unwrap();
     let (_, claims) = page.split_once("\n| feature | test |\n|---|---|\n").unwrap();
     let (claims, _) = claims.split_once("\n\n").unwrap();
     for claim in claims.lines() {
@@ -80,8 +79,7 @@ fn finds_test_of_each_claim() {
         for (name, target) in links {
             let target = target.split(')').next().unwrap();
             let (path, heading) = target.split_once('#').unwrap_or((target, ""));
-            let text =
-                fs::read_to_string(links::file("guides/features.md", path).unwrap()).unwrap();
+            let text = fs::read_to_string(links::file("features.md", path).unwrap()).unwrap();
             let is_heading = |line: &str| {
                 let title = line.strip_prefix("## ").map(str::to_lowercase);
                 title.is_some_and(|it| it.replace(' ', "-") == heading)

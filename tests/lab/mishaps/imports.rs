@@ -9,7 +9,7 @@ use harness::lab::stacked::{BACKUP, Stacked};
 
 use super::{configure, worker};
 
-const GUIDE: &str = include_str!("../../../docs/guides/failures.md");
+const GUIDE: &str = include_str!("../../../docs/guides/applies.md");
 
 struct Import {
     address: String,

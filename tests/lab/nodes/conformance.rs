@@ -41,7 +41,7 @@ fn passes_conformance_tests() {
     let report = fs::read_to_string(log).unwrap();
     assert!(status.success(), "{report}");
     let passed = report.split_once("SUCCESS! -- ").unwrap().1.split(' ').next().unwrap();
-    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guides/nodes.md"));
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guides/tested.md"));
     assert!(page.unwrap().contains(&format!("passes {passed} conformance tests")), "{report}");
 
     // The way back from an upgrade begins with the nodes.
