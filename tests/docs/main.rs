@@ -3,11 +3,13 @@
 #![allow(clippy::disallowed_methods, reason = "it compares files")]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
+mod anchors;
 mod layering;
 mod links;
 mod module;
 mod module_readme;
 mod sample;
+mod snippets;
 mod tree;
 
 use std::fs;
