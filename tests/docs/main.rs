@@ -21,7 +21,8 @@ use tfplugin::api::Registry;
 use tfplugin::docs::{PAGE_LIMIT, Page, contract, pages};
 
 /// Folders and files of `docs/` that are generated. The others are written by hand.
-const GENERATED: [&str; 4] = ["index.md", "resources/", "data-sources/", "ephemeral-resources/"];
+const GENERATED: [&str; 5] =
+    ["index.md", "resources/", "data-sources/", "ephemeral-resources/", "actions/"];
 
 fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

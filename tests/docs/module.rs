@@ -9,7 +9,12 @@ use tfplugin::docs::contract;
 use crate::repository;
 
 /// Path prefixes of the attributes that the module deliberately does not set, each with the reason.
-const LEFT_OUT: [(&str, &str); 7] = [
+const LEFT_OUT: [(&str, &str); 9] = [
+    (
+        "ha_control_plane.migrate_from.zone",
+        "the hosts of kubeadm are only asked whether they have stopped",
+    ),
+    ("ha_machines.timeouts", "each drain has a timeout of its own"),
     ("ha_node_pool.control_plane.", "`access` is passed whole"),
     ("ha_maintenance.control_plane.", "`access` is passed whole"),
     ("ha_maintenance.etcd.", "`access` is passed whole"),
@@ -20,7 +25,8 @@ const LEFT_OUT: [(&str, &str); 7] = [
 ];
 
 /// Expressions that reach a variable through local values, each with a variable that has the same fields.
-const INDIRECT: [(&str, &str); 4] = [
+const INDIRECT: [(&str, &str); 5] = [
+    ("local.pool_settings[pool]", "var.node_pool"),
     ("local.pool_settings[each.key]", "var.node_pool"),
     ("local.pool_runtimes[each.key]", "var.node_pool.container_runtime"),
     ("node.host", "var.hosts"),

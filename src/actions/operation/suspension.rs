@@ -89,6 +89,7 @@ struct Latest {
 struct SeenHost {
     mark: Option<Mark>,
     machine_id: String,
+    boot_id: String,
     is_node: bool,
     /// The units that the run is about, in the order in which they are stopped.
     units: Vec<Unit>,
@@ -151,7 +152,18 @@ impl<'a> Suspension<'a> {
             }
             None => Node::None,
         };
-        Host { name: key.clone(), presence, node, witnesses, unaware: marks.len() - witnesses }
+        let awaits_kubelet =
+            seen.zip(latest.node(departure)).is_some_and(|(seen, FoundNode { node, .. })| {
+                !node.has_reported(&seen.boot_id) || !node.is_ready() && !node.awaits_network()
+            });
+        Host {
+            name: key.clone(),
+            presence,
+            node,
+            awaits_kubelet,
+            witnesses,
+            unaware: marks.len() - witnesses,
+        }
     }
 
     /// Returns true unless another host has tried all these servers, and no host finds one of them open.
@@ -341,8 +353,14 @@ async fn observe_host(
             |unit: &Unit| mark.as_ref().is_some_and(|it| it.units.contains(&unit.name));
         installed.retain(|unit| units::is_enabled(unit) || was_enabled(unit));
     }
-    let machine_id = host.facts(FactsRequest::default()).await?.machine_id.clone();
-    Ok(SeenHost { mark, machine_id, is_node, units: installed })
+    let facts = host.facts(FactsRequest::default()).await?;
+    Ok(SeenHost {
+        mark,
+        machine_id: facts.machine_id.clone(),
+        boot_id: facts.boot_id.clone(),
+        is_node,
+        units: installed,
+    })
 }
 
 fn share(units: &[Unit], has_property: fn(&Unit) -> bool) -> Share {

@@ -77,7 +77,11 @@ pub(super) async fn run_locked<R: HostResource>(
     };
     let noted = unfinished::note(client, R::owner(&run_config), &fleet, &locations);
     // A destroy has to clean up every host, and starts nothing.
-    let needs_tidying = destroyed.is_some() || Box::pin(marks::set_aside(&mut fleet, run.by)).await;
+    let needs_tidying = destroyed.is_some() || {
+        let search = Box::pin(marks::set_aside(&mut fleet, run.by));
+        // A cancelled run performs no step.
+        run.cancelled.run_until_cancelled(search).await.unwrap_or(false)
+    };
     if let Some(layer) = repairs {
         let mut repairs = Repairs::new(&mut fleet, &R::owner(&run_config).claim, layer.units());
         // The planner of the resource may still repair the service, for example by rewriting its unit.

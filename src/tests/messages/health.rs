@@ -7,7 +7,6 @@ use planner::etcd::{HealthIssue, Obstacle, Refusal};
 use planner::health::clocks::{Offset, check_for_certificates};
 use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Peer, Problem};
 use planner::node_pool::sysctl::{self, Overridden};
-use planner::operation::mark::Purpose;
 use rcgen::{CertificateParams, DnType, KeyPair, date_time_ymd};
 use tfplugin::diagnostics::Diagnostics;
 
@@ -37,8 +36,6 @@ pub(super) fn all() -> Vec<String> {
         ("etcd", Fault::Stopped),
         ("etcd", Fault::RestartLoop),
         ("etcd", Fault::Frozen),
-        ("etcd", Fault::OutOfService { purpose: Purpose::Suspended, host: s("a") }),
-        ("etcd", Fault::OutOfService { purpose: Purpose::Leaving, host: s("a") }),
         ("etcd", Fault::Disabled),
         ("etcd", Fault::NoAnswer),
         ("kube-apiserver", Fault::NotReady(vec![s("informer-sync")])),

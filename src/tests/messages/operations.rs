@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::io;
 
 use formats::defragmentation::Shortage;
+use planner::health::{Fault, Problem};
 use planner::node_pool::eviction::DrainPolicy;
+use planner::operation::mark::{Mark, Purpose};
 use planner::operation::{LayerName, Refusal, Role};
 use planner::zones::{Asset, Zones};
 use serde_json::json;
@@ -44,7 +46,18 @@ pub(super) fn all() -> Vec<String> {
         );
         found.push(zones::warning("etcd cluster \"prod\"", &hosts.risk(asset).unwrap()));
     }
-    listed(found)
+    let mut messages = listed(found);
+    for purpose in [Purpose::Suspended, Purpose::Leaving] {
+        let fault = Fault::OutOfService { purpose, host: s("b") };
+        let unit = "etcd-prod.service";
+        messages.push(format!(
+            "{}\n{}",
+            Problem::new("b", unit, fault.clone()),
+            fault.advice(unit)
+        ));
+        messages.push(Mark::new("b", String::new(), purpose).explanation());
+    }
+    messages
 }
 
 fn refusals() -> Vec<Refusal> {
@@ -71,6 +84,7 @@ fn refusals() -> Vec<Refusal> {
             shortage: Shortage { needed: 3_000_000_000, free: 1_000_000_000 },
         },
         Refusal::NoApi(s("w1")),
+        Refusal::NodeNotReady(s("w1")),
         Refusal::WhichBackup { layer: layer(Role::Etcd), found: Vec::new() },
         Refusal::WhichBackup { layer: layer(Role::Etcd), found: vec![s("hourly"), s("offsite")] },
     ]
@@ -88,7 +102,7 @@ fn wrong_requests() -> Vec<Diagnostic> {
         Operation::Snapshot(SnapshotRequest { backup: None, output: Some("/".into()) }),
     ];
     let errors = operations.iter().map(|operation| check(&cluster, operation).unwrap_err());
-    errors.chain(key(&cluster, "x").err()).collect()
+    errors.chain(key(&cluster, "z").err()).collect()
 }
 
 fn unfinished(restart: &Operation) -> Vec<Diagnostic> {

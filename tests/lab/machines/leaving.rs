@@ -72,8 +72,11 @@ fn protects_quorum_behind_bastion(on: &Cluster) {
     let Cluster { at, lab, .. } = on;
     lab.start(BASTION);
     let block = fs::read_to_string(at.path("provider.tf")).unwrap();
-    let bastions =
-        format!("bastions = [{{ address = {:?} }}]\n    host_key_policy", lab.address(BASTION));
+    let bastions = format!(
+        "bastions = [{{ address = {:?}, {} }}]\n    host_key_policy",
+        lab.address(BASTION),
+        on.host_key(BASTION)
+    );
     at.provider(&block.replace("host_key_policy", &bastions));
     let machine_id = |host: usize| lab.ssh(host, "cat /etc/machine-id");
     let processes = || [0, 1, 2].map(|host| on.pid(host));

@@ -70,6 +70,11 @@ pub enum Refusal {
         "{0} is a Kubernetes node, but no API server answers to drain it or to uncordon it. Repair the control plane first"
     )]
     NoApi(String),
+    /// The kubelet of a returning node does not work.
+    #[error(
+        "the node {0} has not become ready, and stays cordoned. `terraform apply` repairs and uncordons it"
+    )]
+    NodeNotReady(String),
     /// The etcd cluster has no backup of the requested name, or several to choose from.
     #[error("{}", choose_backup(.layer, .found))]
     WhichBackup {
@@ -88,6 +93,7 @@ impl Refusal {
                 Some(format!("{layer} to serve on {}", List(failed)))
             }
             Self::NotServing { layer, host } => Some(format!("{layer} to serve on {host}")),
+            Self::NodeNotReady(host) => Some(format!("the node {host} to become ready")),
             Self::NoApi(_) => Some("an API server to answer".to_owned()),
             _ => None,
         };

@@ -33,6 +33,8 @@ pub struct Host {
     pub presence: Presence,
     /// The state of its Node object.
     pub node: Node,
+    /// True if the host is a node whose kubelet has not reported it as ready since the host booted.
+    pub awaits_kubelet: bool,
     /// The number of other hosts that answer and have a mark about it.
     pub witnesses: usize,
     /// The number of other hosts that answer and should have such a mark, but do not.
@@ -145,6 +147,8 @@ pub fn resume(observed: &Observed) -> Next<Step, Refusal> {
             Action::Unmark
         } else if 0 < services.running.without {
             Action::Start
+        } else if host.awaits_kubelet {
+            return Refusal::NodeNotReady(host.name.clone()).or_wait(observed.is_overdue);
         } else if matches!(host.node, Node::Known(Cordon::Draining | Cordon::Drained)) {
             Action::Uncordon
         } else {

@@ -13,7 +13,14 @@ fn cluster(working: &str, presence: Presence) -> Observed {
         if matches!(presence, Presence::Seen(_)) { Node::Known(Cordon::None) } else { Node::None };
     Observed {
         layers: [Role::Etcd, Role::ControlPlane].map(|role| layer(role, "abc", working)).into(),
-        hosts: vec![Host { name: "b".to_owned(), presence, node, witnesses: 0, unaware: 2 }],
+        hosts: vec![Host {
+            name: "b".to_owned(),
+            presence,
+            node,
+            awaits_kubelet: false,
+            witnesses: 0,
+            unaware: 2,
+        }],
         has_contact: true,
         is_overdue: true,
     }
@@ -108,4 +115,12 @@ fn replaces_node_without_api_but_does_not_suspend_it() {
     let refusal = follow(&mut observed, |it| suspend(Purpose::Suspended, &[], it));
     assert_eq!(refusal, Err(Refusal::NoApi("b".to_owned())));
     assert_eq!(leave(&mut observed), Ok(vec![Action::Mark(Purpose::Leaving), Action::Stop]));
+}
+
+#[test]
+fn uncordons_node_only_when_it_is_ready() {
+    let mut observed = Observed { is_overdue: false, ..cluster("abc", IN_SERVICE) };
+    observed.hosts[0].node = Node::Known(Cordon::Drained);
+    observed.hosts[0].awaits_kubelet = true;
+    assert_eq!(resume(&observed), Next::Wait("the node b to become ready".to_owned()));
 }
