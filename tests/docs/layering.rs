@@ -1,4 +1,4 @@
-//! Checks of the dependencies between the provider's layers, and of a few rules for all crates that the compiler cannot enforce.
+//! Checks of the dependencies between the layers of the provider and of the agent, and of a few rules for all crates that the compiler cannot enforce.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -11,8 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The modules at the root of the provider, and which others each may use.
-const MAY_USE: &[(&str, &[&str])] = &[
+/// The modules at the root of a crate, and which others each may use.
+type Layers = &'static [(&'static str, &'static [&'static str])];
+
+/// The layers of the provider.
+const MAY_USE: Layers = &[
     ("engine", &[]),
     ("actions", &["engine"]),
     ("provider", &["engine", "actions", "shared"]),
@@ -23,6 +26,17 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("tests", &["engine", "actions", "provider", "shared", "resources", "commands"]),
 ];
 
+/// The layers of the agent.
+const AGENT_MAY_USE: Layers = &[
+    ("error", &[]),
+    ("options", &[]),
+    ("host", &["error"]),
+    ("server", &["error", "options", "host"]),
+    ("services", &["error", "options", "host"]),
+    // `released` is compiled only for tests.
+    ("released", &["host", "server"]),
+];
+
 /// The maximum number of lines in a file, excluding its tests.
 const MAX_LINES: usize = 400;
 
@@ -31,21 +45,31 @@ const EFFECTS: &str = "clippy::disallowed_methods";
 #[test]
 fn keeps_layers_apart() {
     let sources = sources();
-    let provider =
-        sources.iter().filter_map(|(path, text)| Some((path.strip_prefix("src/")?, text)));
-    let errors: Vec<_> = provider.flat_map(|(path, text)| layering(path, text)).collect();
-    assert!(errors.is_empty(), "{}", errors.join("\n"));
+    for (folder, layers) in [("src/", MAY_USE), ("crates/ha-agent/src/", AGENT_MAY_USE)] {
+        let files = files_in(&sources, folder);
+        let errors: Vec<_> =
+            files.iter().flat_map(|(path, text)| layering(layers, path, text)).collect();
+        assert!(errors.is_empty(), "in {folder}:\n{}", errors.join("\n"));
+    }
 }
 
 #[test]
 fn finds_no_circle_among_actions() {
     let sources = sources();
-    let actions = sources
-        .iter()
-        .filter_map(|(path, text)| Some((path.strip_prefix("src/actions/")?, text.as_str())));
-    let uses = uses_of_modules(&actions.collect());
+    let uses = uses_of_modules("actions", &files_in(&sources, "src/actions/"));
     assert!(uses["etcd"].contains("control_plane") && uses["etcd"].contains("hosts"), "{uses:?}");
     assert_eq!(in_circles(uses), BTreeMap::new());
+}
+
+#[test]
+fn finds_no_circle_in_agent() {
+    let sources = sources();
+    for (layer, user, used) in [("host", "state", "files"), ("server", "rpc", "artifacts")] {
+        let files = files_in(&sources, &format!("crates/ha-agent/src/{layer}/"));
+        let uses = uses_of_modules(layer, &files);
+        assert!(uses[user].contains(used), "{uses:?}");
+        assert_eq!(in_circles(uses), BTreeMap::new(), "in {layer}");
+    }
 }
 
 #[test]
@@ -83,8 +107,18 @@ fn logs_events_of_every_library() {
     assert!(missing.is_empty(), "not among the `crates` of src/main.rs: {missing:?}");
 }
 
-/// Returns an error for each layer that the file uses although `MAY_USE` does not allow it.
-fn layering(path: &str, text: &str) -> Vec<String> {
+/// Returns the text of each source below `folder`, by its path in that folder.
+fn files_in<'a>(sources: &'a [(String, String)], folder: &str) -> BTreeMap<&'a str, &'a str> {
+    let files: BTreeMap<_, _> = sources
+        .iter()
+        .filter_map(|(path, text)| Some((path.strip_prefix(folder)?, text.as_str())))
+        .collect();
+    assert!(!files.is_empty(), "{folder} has no sources");
+    files
+}
+
+/// Returns an error for each layer that the file uses although `layers` does not allow it.
+fn layering(layers: Layers, path: &str, text: &str) -> Vec<String> {
     let module: Vec<_> =
         path.trim_end_matches(".rs").split('/').filter(|it| *it != "mod").collect();
     let layer = module[0];
@@ -92,7 +126,7 @@ fn layering(path: &str, text: &str) -> Vec<String> {
     if ["lib", "main"].contains(&layer) {
         return Vec::new();
     }
-    let Some((_, allowed)) = MAY_USE.iter().find(|(name, _)| *name == layer) else {
+    let Some((_, allowed)) = layers.iter().find(|(name, _)| *name == layer) else {
         return vec![format!("{path}: `{layer}` is not in the table in tests/docs/layering.rs")];
     };
     let mut used = names_used(&tokens(text), module.len(), &["crate"]);
@@ -107,9 +141,9 @@ fn layering(path: &str, text: &str) -> Vec<String> {
 /// The modules that each module uses.
 type Uses = BTreeMap<String, BTreeSet<String>>;
 
-/// Returns the dependencies between the modules of `actions`, whose files are given by their paths in that folder. Tests and fakes do not
+/// Returns the dependencies between the modules of a layer, whose files are given by their paths in that folder. Tests and fakes do not
 /// count. A name that `mod.rs` exports counts for the module that defines it.
-fn uses_of_modules(files: &BTreeMap<&str, &str>) -> Uses {
+fn uses_of_modules(layer: &str, files: &BTreeMap<&str, &str>) -> Uses {
     let root = tokens(files["mod.rs"]);
     let exports = (0..root.len())
         .filter(|i| root[*i] == "self")
@@ -125,7 +159,7 @@ fn uses_of_modules(files: &BTreeMap<&str, &str>) -> Uses {
             continue;
         }
         let code = text.split("\nmod tests {").next().unwrap();
-        let names = names_used(&tokens(code), module.len(), &["crate", "::", "actions"]);
+        let names = names_used(&tokens(code), module.len(), &["crate", "::", layer]);
         let others =
             names.into_iter().map(|it| exports.get(&it).map_or(it, |at| root[*at].clone()));
         uses.entry(module[0].to_owned()).or_default().extend(others.filter(|it| it != module[0]));
@@ -313,7 +347,7 @@ mod tests_of_the_tests {
     use super::*;
 
     fn check(path: &str, text: &str, errors: &[&str]) {
-        assert_eq!(layering(path, text), errors, "in {path}: {text}");
+        assert_eq!(layering(MAY_USE, path, text), errors, "in {path}: {text}");
     }
 
     #[test]
@@ -336,6 +370,12 @@ mod tests_of_the_tests {
     }
 
     #[test]
+    fn keeps_server_and_services_apart() {
+        let errors = layering(AGENT_MAY_USE, "services/backup.rs", "use crate::{host, server};");
+        assert_eq!(errors, ["services/backup.rs: `services` may not use `server`"]);
+    }
+
+    #[test]
     fn detects_circle() {
         let circle = |second: &str| {
             let files = [
@@ -344,7 +384,7 @@ mod tests_of_the_tests {
                 ("b.rs", second),
                 ("c.rs", "use super::b;"),
             ];
-            in_circles(uses_of_modules(&files.into())).into_keys().collect::<Vec<_>>()
+            in_circles(uses_of_modules("actions", &files.into())).into_keys().collect::<Vec<_>>()
         };
         for text in [
             "use super::a::A;",

@@ -5,41 +5,75 @@
 //! process. Every call that changes the host must name a held lock, is journaled before and after, and runs to completion even if the
 //! client disconnects.
 //!
-//! Reading order: `serve` starts and stops the agent; `server::rpc` is the table of calls; `server::change` wraps all calls that change
-//! the host; each other module does one kind of work.
+//! The binary is two programs: `server` answers the provider's calls, and `services` keep running between applies. Both use `host`, and
+//! neither uses the other.
 
-mod artifacts;
-mod backup;
-mod balancer;
-mod cluster;
-mod daemon;
-mod defragmentation;
 mod error;
-mod facts;
-mod files;
-mod keepalived;
-mod lateness;
-mod monitor;
-mod network;
+mod host;
 mod options;
-mod packages;
-mod pki;
-mod proxy;
+mod server;
+mod services;
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use self::options::{Subcommand, USAGE};
+use self::server::FORMAT;
+use self::services::keepalived::{address_hook, probe};
+use self::services::{
+    backup, balancer, defragmentation, monitor, proxy, renewal, supervisor, watchdog,
+};
+
+/// Runs the subcommand given on the command line and returns the exit code.
+fn main() -> ExitCode {
+    // Disable core dumps, which would contain the keys of the agent and of the services that it supervises.
+    let no_dump = Rlimit { current: Some(0), ..getrlimit(Resource::Core) };
+    // Lowering a limit needs no privileges.
+    let _ = setrlimit(Resource::Core, no_dump);
+    let ended = match options::parse(std::env::args_os().skip(1)) {
+        Some(Subcommand::Serve(options)) => server::serve(&options),
+        Some(Subcommand::Supervise(args)) => supervisor::supervise(&args),
+        Some(Subcommand::Launch(args)) => Err(supervisor::launch(&args)),
+        Some(Subcommand::Probe(args)) => probe::probe(&args),
+        Some(Subcommand::AwaitAddress(address)) => probe::await_address(address),
+        Some(Subcommand::Follow(args)) => address_hook::follow(&args),
+        Some(Subcommand::Nginx(args)) => Err(balancer::start_nginx(&args)),
+        Some(Subcommand::CheckBackends(args)) => balancer::monitor(&args),
+        Some(Subcommand::Backup(args)) => backup::stay(&args),
+        Some(Subcommand::Renew(settings, root)) => {
+            renewal::renew_certificates(&settings, root.as_deref())
+        }
+        Some(Subcommand::Defragment(settings, root)) => {
+            defragmentation::run(&settings, root.as_deref())
+        }
+        Some(Subcommand::EtcdProxy(args)) => proxy::run_for_etcd(&args),
+        Some(Subcommand::ApiProxy(args)) => proxy::run_for_api(&args),
+        Some(Subcommand::Answer(service)) => monitor::services::run(service),
+        Some(Subcommand::Watch(seconds)) => watchdog::watch(seconds),
+        Some(Subcommand::Version) => {
+            writeln!(io::stdout(), "ha-agent {} format {FORMAT}", env!("CARGO_PKG_VERSION"))
+        }
+        None => {
+            report(USAGE);
+            return ExitCode::from(2);
+        }
+    };
+    match ended {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            report(&format!("ha-agent: {error}\n"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn report(text: &str) {
+    // If standard error fails, there is nowhere else to report to.
+    let _ = io::stderr().write_all(text.as_bytes());
+}
+
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod released;
-mod restore;
-mod sandbox;
-mod serve;
-mod server;
-mod state;
-mod supervise;
-mod system;
-mod transfer;
-mod watchdog;
-
-use std::process::ExitCode;
-
-fn main() -> ExitCode {
-    serve::run()
-}

@@ -6,12 +6,12 @@ use std::path::Path;
 
 use agent_api::Claim;
 
-use super::artifacts;
-use super::supervise;
-use crate::files::path_handle::Root;
-use crate::server::lock::{Asker, Locks, Outcome};
-use crate::state::journal;
-use crate::state::record::get_records;
+use crate::host::files::path_handle::Root;
+use crate::host::state::journal;
+use crate::host::state::lock::{Asker, Locks, Outcome};
+use crate::host::state::record::get_records;
+use crate::host::supervise;
+use crate::server::artifacts;
 
 const CAPTURED: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released/hosts/a");

@@ -10,11 +10,11 @@ use sha256::Sha256;
 use tokio::task::spawn_blocking;
 
 use super::lifetime::Life;
-use super::lock::{Held, Locks};
 use crate::error::AgentError;
-use crate::files::path_handle::Root;
-use crate::state::journal;
-use crate::system::clock;
+use crate::host::files::path_handle::Root;
+use crate::host::state::journal;
+use crate::host::state::lock::{Held, Locks};
+use crate::host::system::clock;
 
 /// The agent's state, shared by all calls.
 #[derive(Debug)]
@@ -146,7 +146,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::server::lock::{Asker, Outcome};
+    use crate::host::state::lock::{Asker, Outcome};
 
     /// Creates an agent whose root is `dir`.
     fn agent(dir: &Path) -> Arc<Host> {

@@ -12,16 +12,17 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::change::{Host, JournaledChange};
-use super::lock::Asker;
-use crate::backup::{self, snapshot};
+use super::network::{address_conflicts, dial, forward, oidc, port_check};
+use super::{
+    admin_bindings, artifacts, backup, binaries, certificates, facts, files, machine_id, packages,
+    recovery, restore, run, sandbox, self_install, units, users,
+};
 use crate::error::AgentError;
-use crate::files::calls as files;
-use crate::files::path_handle::{HostPath, Root};
-use crate::network::{address_conflicts, dial, forward, oidc, port_check};
-use crate::pki::{self, admin_bindings, recovery};
-use crate::state::record;
-use crate::system::{binaries, clock, machine_id, run, self_install, services, users};
-use crate::{artifacts, facts, packages, restore, sandbox, transfer};
+use crate::host::files::path_handle::Root;
+use crate::host::state::lock::Asker;
+use crate::host::state::record;
+use crate::host::system::clock;
+use crate::host::transfer;
 
 /// The version of the message format. Increase it when an older client would misinterpret a message.
 pub(crate) const FORMAT: u32 = 1;
@@ -141,12 +142,12 @@ impl Agent for Rpc {
     }
 
     async fn service(&self, request: Request<ServiceRequest>) -> Answer<ServiceReply> {
-        answer(services::serve(&self.host, request.into_inner()).await?)
+        answer(units::serve(&self.host, request.into_inner()).await?)
     }
 
     async fn logs(&self, request: Request<LogsRequest>) -> Answer<LogsReply> {
         let LogsRequest { unit, lines } = request.into_inner();
-        let text = services::logs(&self.host.root, &unit, lines).await?;
+        let text = units::logs(&self.host.root, &unit, lines).await?;
         answer(LogsReply { text: text.into() })
     }
 
@@ -193,45 +194,26 @@ impl Agent for Rpc {
     }
 
     async fn make_key(&self, request: Request<MakeKeyRequest>) -> Answer<MakeKeyReply> {
-        let mut request = request.into_inner();
-        let (claim, path) = (request.claim.take(), HostPath::parse(&request.path)?);
-        let journaled = JournaledChange::new(format!("make the key {path}"), &request);
-        let work = move |root: &Root| pki::make_key(root, &path, &request);
-        answer(self.host.change_files(claim, journaled, work).await?)
+        answer(certificates::make_key(&self.host, request.into_inner()).await?)
     }
 
     async fn make_csr(&self, request: Request<MakeCsrRequest>) -> Answer<MakeCsrReply> {
-        let request = request.into_inner();
-        answer(self.host.blocking(move |it| pki::make_csr(&it.root, &request)).await?)
+        answer(certificates::make_csr(&self.host, request.into_inner()).await?)
     }
 
     async fn make_ca(&self, request: Request<MakeCaRequest>) -> Answer<MakeCaReply> {
-        let mut request = request.into_inner();
-        let (claim, path) = (request.claim.take(), HostPath::parse(&request.directory)?);
-        let journaled = JournaledChange::new(format!("make a CA in {path}"), &request);
-        let work = move |root: &Root| pki::make_ca(root, &path, &request, clock::now());
-        answer(self.host.change_files(claim, journaled, work).await?)
+        answer(certificates::make_ca(&self.host, request.into_inner()).await?)
     }
 
     async fn sign(&self, request: Request<SignRequest>) -> Answer<SignReply> {
-        let mut request = request.into_inner();
-        let (claim, path) = (request.claim.take(), HostPath::parse(&request.ca)?);
-        let name = request.subject.as_ref().map_or("", |it| &it.common_name);
-        let journaled =
-            JournaledChange::new(format!("sign a certificate for {name:?} with {path}"), &request);
-        let is_question = claim.is_none() && pki::is_short_lived(&request);
-        let work = move |root: &Root| pki::sign(root, &path, &request, clock::now());
-        if is_question {
-            return answer(self.host.blocking(move |it| work(&it.root)).await?);
-        }
-        answer(self.host.change_files(claim, journaled, work).await?)
+        answer(certificates::sign(&self.host, request.into_inner()).await?)
     }
 
     async fn save_snapshot(
         &self,
         request: Request<SaveSnapshotRequest>,
     ) -> Answer<SaveSnapshotReply> {
-        answer(snapshot::save(&self.host, request.into_inner()).await?)
+        answer(backup::save(&self.host, request.into_inner()).await?)
     }
 
     async fn install_agent(
@@ -402,8 +384,8 @@ impl Agent for Rpc {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::state::lock::Locks;
     use crate::server::lifetime::Life;
-    use crate::server::lock::Locks;
 
     /// Returns the error message of a call, or an empty string if it succeeded.
     fn refusal<T>(answer: Answer<T>) -> String {

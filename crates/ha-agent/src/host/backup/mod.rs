@@ -1,0 +1,25 @@
+//! Scheduled etcd snapshots, which this host takes according to a settings file.
+//!
+//! `services::backup` sleeps until a slot (a scheduled backup time) is due. `take` writes one snapshot from the
+//! member to disk, `encoding` compresses and encrypts it, and `upload` copies it to the store (an S3 bucket), if one is configured.
+//! `drill` restores a snapshot into a temporary etcd. `report` records the results, writes the metrics and runs the failure command.
+//! `snapshot_dir` manages the local directory and `store` the snapshots in the bucket. `objects` is the S3 client, `parts`
+//! uploads the data, and `s3_error` interprets errors. `server::backup` has the client's calls.
+
+pub(crate) mod drill;
+mod encoding;
+#[cfg(test)]
+pub(crate) mod fake_bucket;
+mod objects;
+pub(crate) mod partial_file;
+mod parts;
+mod private_dir;
+pub(crate) mod report;
+mod s3_error;
+pub(crate) mod snapshot;
+pub(crate) mod snapshot_dir;
+pub(crate) mod store;
+pub(crate) mod take;
+pub(crate) mod upload;
+
+pub(crate) use self::encoding::Hashing;

@@ -1,0 +1,401 @@
+//! Taking one snapshot from the local etcd member. Its verification, its compression and the check of the result all run while it is
+//! received.
+//!
+//! If a store is configured, the snapshot stays on disk until `upload` has copied it there.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clients::etcd::{Api, CoverKey, Credentials, StatusResponse};
+use formats::backup::{
+    Compression, KeyValueHash, Manifest, Schedule, Settings, UnixSeconds, is_future, stamp,
+    surplus, trusted_until,
+};
+use formats::consumers::Consumers;
+use sha256::hex;
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::encoding::encode;
+use super::private_dir::private_directory;
+use super::snapshot_dir::{SnapshotDir, note_disk};
+use crate::error::{AgentError, chain};
+use crate::host::backup::partial_file::{Part, unique};
+use crate::host::backup::snapshot::{Intact, WAITING, receive, send, snapshot_error};
+use crate::host::files::growing::Growing;
+use crate::host::files::path_handle::{HostPath, Root};
+use crate::host::local_port;
+use crate::host::log::log;
+use crate::host::pem::credentials;
+use crate::host::state::record::get_records;
+use crate::host::system::clock;
+
+/// A verified snapshot in a temporary file, as the member sent it.
+pub(crate) struct Received {
+    snapshot_dir: SnapshotDir,
+    pub(super) raw: Part,
+    /// True if `raw` is already in the snapshot directory, so that an uncompressed snapshot needs no copy.
+    is_in_place: bool,
+    /// The stored form of the snapshot, if it was written during the transfer.
+    encoded: Option<Encoded>,
+    /// The manifest, with the size and digest of `raw` instead of those of the stored file.
+    pub(crate) manifest: Manifest,
+    /// The latest time that was covered before this snapshot.
+    covered: Option<UnixSeconds>,
+}
+
+/// The verified stored form of a snapshot, in a temporary file.
+struct Encoded {
+    part: Part,
+    sha256: [u8; 32],
+    size: u64,
+}
+
+/// The result of taking a snapshot.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    Stored(Box<Manifest>),
+    /// Another host already has a snapshot for this slot.
+    OnOtherHost,
+}
+
+/// A connection to an etcd member, and the status that the member reported.
+struct Voter {
+    api: Api,
+    status: StatusResponse,
+}
+
+/// Loads the certificate of the member on this host, which also serves as a client certificate.
+pub(super) async fn member_credentials(
+    root: &Arc<Root>,
+    settings: &Settings,
+) -> Result<Credentials, AgentError> {
+    let member = &settings.member;
+    let (at, paths) =
+        (Arc::clone(root), [&member.ca, &member.certificate, &member.key].map(String::clone));
+    let read = move || credentials(&at, [&paths[0], &paths[1], &paths[2]].map(String::as_bytes));
+    blocking(read).await
+}
+
+/// Connects to the member on this host and requests its status.
+async fn ask(root: &Arc<Root>, settings: &Settings) -> Result<Voter, AgentError> {
+    let member = &settings.member;
+    let credentials = member_credentials(root, settings).await?;
+    let (stream, address) = local_port::connect(&member.endpoint).await?;
+    let api = Api::open(stream, address.ip(), &credentials).await;
+    let api = api.map_err(|it| snapshot_error(&member.endpoint, it))?;
+    let status = api.status().await.map_err(|it| snapshot_error(&member.endpoint, it))?;
+    Ok(Voter { api, status })
+}
+
+/// Returns the status of the member on this host, and the latest time that a snapshot of any host covers. Needs a quorum.
+/// A time in the future is ignored.
+pub(crate) async fn read_cover(
+    root: &Arc<Root>,
+    settings: &Settings,
+) -> Result<(StatusResponse, Option<UnixSeconds>), AgentError> {
+    let Voter { api, status } = ask(root, settings).await?;
+    let cover = api.cover(&CoverKey::of(&settings.name)).await;
+    Ok((status, past(cover.map_err(|it| snapshot_error(&settings.member.endpoint, it))?.until)))
+}
+
+/// Returns the time unless it is in the future, where a clock that was ahead has left it.
+pub(crate) fn past(time: Option<UnixSeconds>) -> Option<UnixSeconds> {
+    time.filter(|it| !is_future(*it, clock::seconds()))
+}
+
+/// Takes the snapshot for `slot`, or an unscheduled snapshot if `slot` is `None`.
+///
+/// # Guarantees
+/// A stored snapshot has a correct digest, consistent pages, and every change that a quorum had committed when the call began. At most
+/// one host keeps a snapshot for a slot, unless the slot cannot be recorded in the cluster. An older snapshot is removed only when it
+/// exceeds the retention and a newer snapshot has been verified. If the settings have recipients, no plaintext is written to the
+/// snapshot directory.
+pub(crate) async fn take(
+    root: &Arc<Root>,
+    settings: &Settings,
+    schedule: &Schedule,
+    slot: Option<UnixSeconds>,
+) -> Result<Outcome, AgentError> {
+    let received = Box::pin(request(root, settings, slot, None)).await?;
+    Box::pin(keep(root, settings, schedule, received)).await
+}
+
+/// Requests a snapshot from the member, and writes it to a temporary file. That file is in `scratch` if a drill needs it there.
+pub(crate) async fn request(
+    root: &Arc<Root>,
+    settings: &Settings,
+    slot: Option<UnixSeconds>,
+    scratch: Option<HostPath>,
+) -> Result<Received, AgentError> {
+    let endpoint = &settings.member.endpoint;
+    let Voter { api, status } = ask(root, settings).await?;
+    if status.is_learner {
+        return Err(AgentError::Refused(format!(
+            "{endpoint} is a learner, whose data may be out of date"
+        )));
+    }
+    let key = CoverKey::of(&settings.name);
+    // This linearizable read proves that there is a quorum, and returns the revision that the snapshot must reach.
+    let before = api.cover(&key).await.map_err(|it| snapshot_error(endpoint, it))?;
+    // Names have a resolution of one second, and a host cannot see the names in the directories of other hosts.
+    if slot.is_none() && before.until == Some(clock::seconds()) {
+        let elapsed = Duration::from_nanos((clock::now() % 1_000_000_000).unsigned_abs());
+        sleep(Duration::from_secs(1).saturating_sub(elapsed)).await;
+    }
+    let manifest = describe(root, settings, &status, slot).await?;
+    let path = HostPath::parse(settings.directory.as_bytes())?;
+    let size = u64::try_from(status.db_size).unwrap_or_default();
+    let is_in_place = scratch.is_none() && !manifest.is_encrypted();
+    // Compress during the transfer, unless a drill comes first and needs the disk space.
+    let is_streamed = scratch.is_none() && manifest.compression != Compression::None;
+    let (at, name) = (Arc::clone(root), unique(&format!("{}.raw", manifest.name)));
+    let begin = move || {
+        note_disk(&at, &path)?;
+        let snapshot_dir = SnapshotDir::make(&at, &path)?;
+        let raw = match scratch {
+            Some(scratch) => SnapshotDir::make(&at, &scratch)?.part(&name, size)?,
+            None if is_in_place => snapshot_dir.part(&name, size)?,
+            None => plaintext_file(&at, &name, size)?,
+        };
+        Ok((snapshot_dir, raw))
+    };
+    let (snapshot_dir, raw) = blocking(begin).await?;
+    let (sender, parts) = mpsc::channel(WAITING);
+    let sending = send(&api, endpoint, sender, None);
+    let least = before.revision;
+    let filling = blocking(move || {
+        let meanwhile =
+            |raw: &Growing<'_>| is_streamed.then(|| write(&snapshot_dir, raw, &manifest));
+        let (Intact { size, sha256, facts }, encoded) =
+            receive(&raw, parts, (&manifest.name, least), meanwhile)?;
+        let (sha256, revision) = (hex(&sha256), facts.revision);
+        let manifest = Manifest { database_size: size, size, sha256, revision, ..manifest };
+        let (encoded, covered) = (encoded.transpose()?, past(before.until));
+        Ok(Received { snapshot_dir, raw, is_in_place, encoded, manifest, covered })
+    });
+    let (sent, filled) = tokio::join!(sending, filling);
+    // Report a transfer error first, because an interrupted snapshot also looks damaged. A full disk does not cause a transfer error.
+    sent?;
+    let mut received = filled?;
+    let manifest = &mut received.manifest;
+    if settings.drill.is_some() {
+        // The member may have compacted the revision already. The snapshot is valid without a hash.
+        match api.hash(manifest.revision).await {
+            Ok(clients::etcd::DataHash { hash, compact_revision, .. }) => {
+                manifest.key_value_hash = Some(KeyValueHash { hash, compact_revision });
+            }
+            Err(error) => log(&format!("{} gets no hash: {}", manifest.name, chain(&error))),
+        }
+    }
+    Ok(received)
+}
+
+/// Returns the manifest of a snapshot that begins now, without the fields that depend on its data.
+async fn describe(
+    root: &Arc<Root>,
+    settings: &Settings,
+    status: &StatusResponse,
+    slot: Option<UnixSeconds>,
+) -> Result<Manifest, AgentError> {
+    let taken = clock::seconds();
+    let manifest = Manifest {
+        name: format!("{}{}", settings.prefix(), stamp(slot.unwrap_or(taken))),
+        cluster: settings.cluster.name.clone(),
+        cluster_resource: settings.cluster.resource.clone(),
+        cluster_id: format!("{:x}", status.header.map(|it| it.cluster_id).unwrap_or_default()),
+        backup: settings.name.clone(),
+        member: settings.member.name.clone(),
+        slot,
+        taken,
+        etcd_version: status.version.clone(),
+        agent_version: env!("CARGO_PKG_VERSION").to_owned(),
+        compression: settings.compression,
+        encryption_keys: encryption_keys(root, settings).await?,
+        corrupt_alarm: status.errors.iter().any(|it| it.contains("CORRUPT")),
+        ..Manifest::empty()
+    };
+    Ok(manifest.encrypted_to(settings.recipients.clone()))
+}
+
+/// Creates a file without a name in the agent's private directory, so that not even a crash leaves plaintext behind.
+fn plaintext_file(root: &Root, name: &str, size: u64) -> Result<Part, AgentError> {
+    let (_, path) = private_directory(root, "plaintext")?;
+    let part = SnapshotDir::make(root, &path)?.part(name, size)?;
+    part.unlink()?;
+    Ok(part)
+}
+
+/// Stores a received snapshot in the snapshot directory, and applies the retention.
+pub(crate) async fn keep(
+    root: &Arc<Root>,
+    settings: &Settings,
+    schedule: &Schedule,
+    received: Received,
+) -> Result<Outcome, AgentError> {
+    let covered = received.covered;
+    let (snapshot_dir, manifest) = blocking(move || store(received)).await?;
+    // With a store, the slot is recorded only after the upload. Until then, another host may take a snapshot too.
+    let is_remote = settings.store.is_none()
+        && !note(root, settings, &manifest).await
+        && manifest.slot.is_some();
+    let (at, settings, schedule) = (Arc::clone(root), settings.clone(), schedule.clone());
+    let rest = move || {
+        clean_up(&at, &snapshot_dir, (&settings, &schedule), (manifest, covered), is_remote)
+    };
+    blocking(rest).await
+}
+
+/// Applies the retention after a new snapshot. If another host has covered the slot (`is_remote`), removes only the new snapshot
+/// instead.
+fn clean_up(
+    root: &Root,
+    snapshot_dir: &SnapshotDir,
+    (settings, schedule): (&Settings, &Schedule),
+    (manifest, covered): (Manifest, Option<UnixSeconds>),
+    is_remote: bool,
+) -> Result<Outcome, AgentError> {
+    let mut all = snapshot_dir.list(root, settings.selection())?;
+    if is_remote {
+        all.retain(|it| it.name == manifest.name);
+        all.iter().try_for_each(|it| snapshot_dir.forget(it))?;
+        return Ok(Outcome::OnOtherHost);
+    }
+    let trusted = trusted_until(schedule, covered, clock::seconds());
+    surplus(&settings.retention, schedule, &all, trusted)
+        .try_for_each(|it| snapshot_dir.forget(it))?;
+    Ok(Outcome::Stored(Box::new(manifest)))
+}
+
+/// Returns the encryption keys listed in this host's record of the cluster's consumers. The result is empty if the record is missing or
+/// cannot be parsed.
+async fn encryption_keys(
+    root: &Arc<Root>,
+    settings: &Settings,
+) -> Result<BTreeMap<String, String>, AgentError> {
+    let (at, name) = (Arc::clone(root), Consumers::record(&settings.cluster.name));
+    let records = blocking(move || get_records(&at, &[name])).await?;
+    let known =
+        records.first().and_then(|it| serde_json::from_slice::<Consumers>(&it.content).ok());
+    Ok(known.unwrap_or_default().encryption_keys())
+}
+
+/// Records in etcd that this snapshot covers its time. Returns false if that time or a later one is already covered. Returns true if
+/// etcd cannot be updated, because a duplicate snapshot is better than none.
+pub(super) async fn note(root: &Arc<Root>, settings: &Settings, manifest: &Manifest) -> bool {
+    cover(root, settings, manifest.covers()).await.unwrap_or_else(|error| {
+        log(&format!("cannot record the snapshot {} in etcd: {}", manifest.name, chain(&error)));
+        true
+    })
+}
+
+async fn cover(
+    root: &Arc<Root>,
+    settings: &Settings,
+    until: UnixSeconds,
+) -> Result<bool, AgentError> {
+    let key = &CoverKey::of(&settings.name);
+    let explain = |it| snapshot_error(&settings.member.endpoint, it);
+    // Reconnect, because the earlier connection may have broken during the transfer.
+    let api = ask(root, settings).await?.api;
+    loop {
+        let found = api.cover(key).await.map_err(explain)?;
+        if past(found.until).is_some_and(|it| until <= it) {
+            return Ok(false);
+        }
+        if api.set_cover(key, found, until).await.map_err(explain)? {
+            return Ok(true);
+        }
+    }
+}
+
+/// Compresses and encrypts a snapshot into a temporary file in the snapshot directory, as its manifest says.
+fn write(
+    snapshot_dir: &SnapshotDir,
+    raw: &Growing<'_>,
+    manifest: &Manifest,
+) -> Result<Encoded, AgentError> {
+    // The compressed size is not known in advance.
+    let needed = if manifest.compression == Compression::None { manifest.database_size } else { 0 };
+    let part = snapshot_dir.part(&unique(&manifest.name), needed)?;
+    let (sha256, size) = encode(raw, part.file(), manifest)?;
+    Ok(Encoded { part, sha256, size })
+}
+
+/// Stores a received snapshot with its manifest, and returns the directory and the completed manifest.
+fn store(received: Received) -> Result<(SnapshotDir, Manifest), AgentError> {
+    let Received { snapshot_dir, raw, is_in_place, encoded, manifest, .. } = received;
+    let Encoded { part, sha256, size } = match encoded {
+        Some(encoded) => encoded,
+        None if is_in_place => {
+            return snapshot_dir.keep_new(&raw, &manifest).map(|it| (snapshot_dir, it));
+        }
+        None => {
+            let raw = Growing::complete(raw.file());
+            let raw = raw.map_err(AgentError::failed(format!("read {}", manifest.name)))?;
+            write(&snapshot_dir, &raw, &manifest)?
+        }
+    };
+    // Remove the raw file first, so that the kernel does not write it to the disk.
+    drop(raw);
+    let manifest = Manifest { sha256: hex(&sha256), size, ..manifest };
+    snapshot_dir.keep_new(&part, &manifest).map(|it| (snapshot_dir, it))
+}
+
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, AgentError> + Send + 'static,
+) -> Result<T, AgentError> {
+    spawn_blocking(work).await.map_err(AgentError::failed("complete a background task"))?
+}
+
+#[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
+mod tests {
+    use std::io::Write as _;
+
+    use formats::backup::pages::sample::snapshot;
+    use sha256::Sha256;
+
+    use super::*;
+    use crate::host::backup::snapshot_dir::tests::{Fixture, settings};
+
+    #[test]
+    fn removes_only_snapshot_of_covered_slot() {
+        let at = Fixture::new();
+        for name in ["p.n.1", "p.n.2", "p.n.3"] {
+            at.keep(name).unwrap();
+        }
+        let (settings, schedule) = settings();
+        let manifest = Manifest { name: "p.n.2".to_owned(), ..Manifest::empty() };
+        let done =
+            clean_up(&at.root, &at.snapshot_dir, (&settings, &schedule), (manifest, None), true);
+        assert!(matches!(done, Ok(Outcome::OnOtherHost)), "{done:?}");
+        assert_eq!(at.listed(), ["p.n.1", "p.n.3"]);
+    }
+
+    #[test]
+    fn stores_only_ciphertext() {
+        let recipient = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
+        let at = Fixture::new();
+        let raw = plaintext_file(&at.root, "p.n.1.raw", 0).unwrap();
+        raw.file().write_all(&snapshot()).unwrap();
+        let private = at.dir.path().join("var/lib/ha-agent/plaintext");
+        assert_eq!(std::fs::read_dir(private).unwrap().count(), 0);
+        let manifest = Manifest { name: "p.n.1".to_owned(), ..Manifest::empty() };
+        let manifest = manifest.encrypted_to(vec![recipient.to_owned()]);
+        let path = HostPath::parse(b"/srv/backups").unwrap();
+        let snapshot_dir = SnapshotDir::make(&at.root, &path).unwrap();
+        let (is_in_place, encoded, covered) = (false, None, None);
+        let received = Received { snapshot_dir, raw, is_in_place, encoded, manifest, covered };
+        let (_, stored) = store(received).unwrap();
+        assert_eq!(at.files(), [stored.file(), "p.n.1.json".to_owned()]);
+        let bytes = std::fs::read(at.dir.path().join("srv/backups").join(stored.file())).unwrap();
+        assert_eq!(
+            (stored.size, stored.sha256),
+            (bytes.len() as u64, hex(&Sha256::digest(&bytes)))
+        );
+        assert!(bytes.starts_with(b"age-encryption.org/v1"));
+    }
+}

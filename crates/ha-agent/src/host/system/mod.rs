@@ -1,0 +1,7 @@
+//! Access to the operating system: the clock, processes and SELinux.
+
+pub(crate) mod clock;
+pub(crate) mod mutex;
+pub(crate) mod process;
+pub(crate) mod program;
+pub(crate) mod selinux;

@@ -1,0 +1,328 @@
+//! The monitor's work for the virtual IP: waking the clients of a former holder, and yielding the address to a better node.
+//!
+//! keepalived moves the address without this module, and never waits for it.
+#![expect(clippy::disallowed_methods, reason = "follows the other nodes by the clock")]
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use formats::balancer::{ALIVE_SOCKET, PEERS, Peers};
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::peers::{self, Clients, Link, State};
+use super::pulse::Pulse;
+use super::rank::Rank;
+use super::service::{Shared, TICK, changed};
+use super::standing::Standing;
+use super::{sockets, tickle};
+use crate::host::log::log;
+use crate::options::Balancer;
+use crate::services::daemon::{in_background, log_once};
+use crate::services::keepalived::{address_hook, probe};
+
+/// The pauses before the rounds of tickles, in milliseconds. The network may take a while to find the new holder, and a client answers
+/// one such segment in 500 ms.
+const ROUNDS: [u64; 8] = [0, 200, 600, 600, 1500, 3000, 6000, 12_000];
+
+/// The age at which a list of clients is dropped. They have noticed by their own pings by then.
+const LIST_LIFETIME: Duration = Duration::from_mins(1);
+
+/// The time after which a node that does not answer is reported.
+const SILENCE: Duration = Duration::from_secs(5);
+
+/// The time for which another node must hold the virtual IP before this one closes the connections that it has left. Until then, they
+/// survive a return of the address.
+const LEFTOVER_TIME: Duration = Duration::from_secs(10);
+
+/// The pause between two liveness checks of the proxy, and between two attempts to connect to another node.
+const PAUSE: Duration = Duration::from_secs(1);
+
+struct Failover<'a> {
+    peers: Peers,
+    shared: &'a Shared,
+    /// The state that this node tells the others.
+    own: watch::Sender<State>,
+    /// The time since which this node holds the virtual IP.
+    held_since: Cell<Option<Instant>>,
+    /// True if the proxy and keepalived run.
+    is_eligible: Cell<bool>,
+    /// The number of questions that this node has answered.
+    questions: Arc<AtomicU64>,
+    standing: RefCell<Standing>,
+    others: Vec<Other>,
+}
+
+#[derive(Default)]
+struct Other {
+    /// The clients in the node's last answer, and its time.
+    clients: RefCell<Option<(Clients, Instant)>>,
+    /// The clients of the node that this one has woken since it took the virtual IP.
+    woken: RefCell<Clients>,
+    /// True if the node has said that it holds the virtual IP, and has not failed to answer since.
+    holds: Cell<bool>,
+    /// True if the node held the virtual IP before this one, and has not said since that it has given it up.
+    precedes: Cell<bool>,
+}
+
+/// Follows the settings file, which exists only with a virtual IP. Never returns.
+pub(super) async fn run(args: &Balancer, shared: &Shared) {
+    let (path, mut text) = (args.config.with_file_name(PEERS), String::new());
+    loop {
+        let work = async {
+            let Ok(peers) = serde_json::from_str(&text) else {
+                return std::future::pending().await;
+            };
+            Failover::new(peers, shared).run(&args.run).await;
+        };
+        text = tokio::select! {
+            () = work => return,
+            text = changed(&path, &text) => text,
+        };
+        let mut report = shared.report.borrow_mut();
+        report.yields = false;
+        report.silent_peers.clear();
+    }
+}
+
+impl<'a> Failover<'a> {
+    fn new(peers: Peers, shared: &'a Shared) -> Self {
+        let standing = Standing::new(peers.own, peers.others.values().copied());
+        Self {
+            others: peers.others.iter().map(|_| Other::default()).collect(),
+            peers,
+            shared,
+            own: watch::Sender::default(),
+            held_since: Cell::default(),
+            is_eligible: Cell::default(),
+            questions: Arc::default(),
+            standing: RefCell::new(standing),
+        }
+    }
+
+    async fn run(&self, run: &Path) {
+        let others = self
+            .peers
+            .others
+            .iter()
+            .zip(&self.others)
+            .map(|((name, at), it)| self.follow(name, *at, it));
+        tokio::join!(
+            self.serve(),
+            self.follow_services(run),
+            self.follow_address(),
+            self.close_leftovers(),
+            join_all(others)
+        );
+    }
+
+    async fn serve(&self) {
+        let mut logged = None;
+        loop {
+            // The host may not have its address yet.
+            let error =
+                peers::serve(&self.peers, self.own.subscribe(), &self.questions).await.err();
+            log_once(
+                &mut logged,
+                error
+                    .map(|it| format!("cannot answer the other nodes on {}: {it}", self.peers.own)),
+            );
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn follow_services(&self, run: &Path) {
+        let keepalived = Path::new(&self.peers.keepalived);
+        let mut pulse = Pulse::new(keepalived);
+        loop {
+            let socket = run.join(ALIVE_SOCKET);
+            let is_alive = in_background(move || probe::ask(&socket, PAUSE))
+                .await
+                .is_ok_and(|it| probe::is_alive(&it));
+            let is_frozen = pulse.is_frozen();
+            self.is_eligible.set(is_alive && keepalived.exists() && !is_frozen);
+            if is_frozen && self.is_held_elsewhere() {
+                log("killing keepalived: it is frozen, and another node holds the virtual IP");
+                pulse.kill();
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    fn is_held_elsewhere(&self) -> bool {
+        self.others.iter().any(|other| other.holds.get())
+    }
+
+    /// Closes the connections of a former holder. Nothing else ends them for hours, and they count against the proxy's limit.
+    async fn close_leftovers(&self) {
+        let (mut moved, mut is_clean) = (Instant::now(), false);
+        loop {
+            sleep(PAUSE).await;
+            is_clean &= self.held_since.get().is_none();
+            if self.held_since.get().is_some() || !self.is_held_elsewhere() {
+                moved = Instant::now();
+            } else if !is_clean && LEFTOVER_TIME <= moved.elapsed() {
+                is_clean = true;
+                let mut fronts = self.peers.fronts.iter();
+                if let Err(error) = fronts.try_for_each(|front| sockets::close_accepted_at(*front))
+                {
+                    log(&format!("cannot close the connections of former clients: {error}"));
+                }
+            }
+        }
+    }
+
+    async fn follow_address(&self) {
+        let (mut logged, mut logged_rank) = (None, None);
+        let (mut clients, mut listed) = (Clients::new(), Instant::now());
+        loop {
+            let holds = self.peers.fronts.first().is_some_and(|it| address_hook::is_here(it.ip()));
+            self.held_since.set(holds.then(|| self.held_since.get().unwrap_or_else(Instant::now)));
+            self.wake_clients();
+            // A standby has clients too if it has held the address, even if that was too briefly for this loop to see.
+            if holds || PAUSE <= listed.elapsed() {
+                let found = self.clients();
+                let error = found.as_ref().err();
+                log_once(&mut logged, error.map(|it| format!("cannot list the clients: {it}")));
+                clients = found.unwrap_or_default();
+                listed = Instant::now();
+            }
+            let error = self.publish(self.rank(holds, &clients)).err();
+            log_once(&mut logged_rank, error.map(|it| format!("cannot set the priority: {it}")));
+            let can_serve = self.is_eligible.get() && self.shared.reaches_backend.get();
+            self.own.send_replace(State {
+                holds,
+                can_serve,
+                sees_laggard: self.standing.borrow().sees_laggard(),
+                passes: self.shared.passes.get(),
+                clients: Some(clients.clone()),
+            });
+            self.decide_on_yielding();
+            sleep(TICK).await;
+        }
+    }
+
+    fn clients(&self) -> io::Result<Clients> {
+        let of = |front: &SocketAddr| {
+            Ok((*front, sockets::accepted_at(*front)?.iter().map(|it| it.remote).collect()))
+        };
+        self.peers.fronts.iter().map(of).collect()
+    }
+
+    fn rank(&self, holds: bool, clients: &Clients) -> Rank {
+        if !holds || clients.values().all(BTreeSet::is_empty) {
+            Rank::Idle
+        } else if self.others.iter().any(|other| other.precedes.get()) {
+            Rank::Successor
+        } else {
+            Rank::Serving
+        }
+    }
+
+    fn publish(&self, rank: Rank) -> io::Result<()> {
+        self.peers.priority.iter().try_for_each(|priority| rank.publish(priority))
+    }
+
+    fn decide_on_yielding(&self) {
+        let (shared, now) = (self.shared, Instant::now());
+        let has_backend = shared.reaches_backend.get() || shared.proxy_reaches_backend.get();
+        let mut standing = self.standing.borrow_mut();
+        standing.note_own(has_backend, self.questions.load(Ordering::Relaxed), now);
+        let reason = standing.reason(now);
+        let did_yield = std::mem::replace(&mut shared.report.borrow_mut().yields, reason.is_some());
+        match reason {
+            Some(reason) if !did_yield => log(&format!("yielding the virtual IP: {reason}")),
+            None if did_yield => log("this node may hold the virtual IP again"),
+            _ => {}
+        }
+    }
+
+    /// Wakes the clients of each node that has lost the virtual IP to this one.
+    fn wake_clients(&self) {
+        for other in &self.others {
+            let Some(since) = self.held_since.get() else {
+                other.woken.take();
+                continue;
+            };
+            let taken = other.clients.borrow_mut().take_if(|it| it.1 < since || !other.holds.get());
+            let Some((mut clients, _)) = taken.filter(|it| it.1.elapsed() < LIST_LIFETIME) else {
+                continue;
+            };
+            let woken = other.woken.replace(clients.clone());
+            clients.retain(|front, all| {
+                all.retain(|client| woken.get(front).is_none_or(|it| !it.contains(client)));
+                self.peers.fronts.contains(front) && !all.is_empty()
+            });
+            if !clients.is_empty() {
+                tokio::spawn(wake(Arc::new(clients)));
+            }
+        }
+    }
+
+    /// Asks another node for its state again and again.
+    async fn follow(&self, name: &str, at: SocketAddr, other: &Other) {
+        let (mut heard, mut logged) = (Instant::now(), None);
+        loop {
+            let began = Instant::now();
+            let Err::<Infallible, io::Error>(error) = async {
+                let mut link = Link::open(&self.peers, at).await?;
+                loop {
+                    let asked = Instant::now();
+                    let mut state = link.ask().await?;
+                    (heard, logged) = (Instant::now(), None);
+                    self.shared.report.borrow_mut().silent_peers.remove(name);
+                    other.holds.set(state.holds);
+                    if !state.holds || self.held_since.get().is_none() {
+                        other.precedes.set(state.holds);
+                    }
+                    if let Some(clients) = state.clients.take() {
+                        other.clients.replace(Some((clients, heard)));
+                    }
+                    self.standing.borrow_mut().note_answer(at, &state, heard - asked, heard);
+                    sleep(TICK).await;
+                }
+            }
+            .await;
+            other.holds.set(false);
+            self.standing.borrow_mut().note_silence(at);
+            if SILENCE <= heard.elapsed() {
+                self.shared
+                    .report
+                    .borrow_mut()
+                    .silent_peers
+                    .insert(name.to_owned(), format!("{at}: {error}"));
+                log_once(&mut logged, Some(format!("{name} does not answer on {at}: {error}")));
+            }
+            sleep_until(began + PAUSE).await;
+        }
+    }
+}
+
+impl Drop for Failover<'_> {
+    fn drop(&mut self) {
+        // keepalived must work alone afterwards. If the file stays, it only decides between two holders.
+        let _ = self.publish(Rank::Idle);
+    }
+}
+
+async fn wake(clients: Arc<Clients>) {
+    let count: usize = clients.values().map(BTreeSet::len).sum();
+    log(&format!("waking {count} clients of the former holder of the virtual IP"));
+    let mut logged = None;
+    for pause in ROUNDS {
+        sleep(Duration::from_millis(pause)).await;
+        let clients = Arc::clone(&clients);
+        let sent = in_background(move || {
+            clients.iter().try_for_each(|(front, clients)| tickle::send(*front, clients))
+        });
+        log_once(&mut logged, sent.await.err().map(|it| format!("cannot wake the clients: {it}")));
+    }
+}

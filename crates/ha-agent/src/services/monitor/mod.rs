@@ -1,0 +1,254 @@
+//! Health checks of API servers, for a load balancer and for the proxy of a node (ADR 0031).
+//!
+//! `check` asks a backend once, and `services` asks its host whether it reaches Services. `tasks` repeats both. [`Monitor`] gives the
+//! results to a [`Routing`], which decides when a backend loses its clients.
+#![expect(clippy::disallowed_methods, reason = "checks by the clock")]
+
+mod check;
+pub(crate) mod services;
+mod tasks;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+pub(crate) use self::check::Checker;
+use self::check::{Answer, Failure};
+use crate::host::log::log;
+use crate::services::proxy::Routing;
+
+/// A backend that answers after this long was interrupted, perhaps together with the others.
+const INTERRUPTION: Duration = Duration::from_secs(1);
+
+/// The time for which the checks run at their fast interval after a backend has come into doubt.
+const HURRY: Duration = Duration::from_secs(10);
+
+/// The pause between two checks of a backend without clients, while no other is in doubt. A cluster may have thousands of nodes.
+const IDLE_PAUSE: Duration = Duration::from_secs(5);
+
+/// The length of an outage of all backends at which a monitor that backs off reaches its longest pause.
+const BACKOFF_TIME: Duration = Duration::from_secs(20);
+
+/// The longest wait for an event.
+const TICK: Duration = Duration::from_millis(250);
+
+/// A result of the tasks that check one backend.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Event {
+    /// A check has passed in this time.
+    Passed {
+        took: Duration,
+        is_new_connection: bool,
+    },
+    /// A check is still unanswered after its timeout.
+    Late,
+    Failed(Failure),
+    /// The host's answer to the question whether it reaches Services. `None` if it gives none.
+    Services(Option<bool>),
+}
+
+/// The checks of a set of backends.
+#[derive(Debug)]
+pub(crate) struct Monitor {
+    checker: Checker,
+    /// The pause to which the checks slow down while no backend passes. Zero, the default, keeps their pace; see [`Self::backing_off`].
+    outage_pause: Duration,
+    backends: BTreeMap<SocketAddr, Backend>,
+    sender: tasks::Events,
+    receiver: mpsc::UnboundedReceiver<(SocketAddr, Event)>,
+}
+
+#[derive(Debug, Default)]
+struct Backend {
+    /// The tasks that check the backend. Dropping them stops the checks.
+    tasks: JoinSet<()>,
+    pause: watch::Sender<Duration>,
+    /// True if the last check that ended has passed.
+    has_passed: bool,
+    /// True if that check was late.
+    was_late: bool,
+    /// The time since which a check is late or has failed.
+    in_doubt_since: Option<Instant>,
+    /// The shortest time of a check on a new connection.
+    quickest: Option<Duration>,
+    is_asked: bool,
+    reaches_services: Option<bool>,
+    last_failure: Option<Failure>,
+}
+
+impl Backend {
+    fn is_serving(&self) -> bool {
+        self.has_passed && self.in_doubt_since.is_none_or(|it| it.elapsed() < INTERRUPTION)
+    }
+}
+
+impl Monitor {
+    pub(crate) fn new(checker: Checker) -> Self {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        Self { checker, outage_pause: Duration::ZERO, backends: BTreeMap::new(), sender, receiver }
+    }
+
+    /// Makes the checks ever rarer while no backend passes. The pause is random, so that many nodes do not check in step.
+    pub(crate) fn backing_off(self) -> Self {
+        let random = ring::rand::generate(&ring::rand::SystemRandom::new());
+        let [jitter] = random.map_or([0], ring::rand::Random::expose);
+        Self { outage_pause: IDLE_PAUSE + Duration::from_millis(10) * jitter.into(), ..self }
+    }
+
+    /// Replaces the backends. Those that stay keep their history.
+    pub(crate) fn set(&mut self, addresses: &[SocketAddr]) {
+        self.backends.retain(|it, _| addresses.contains(it));
+        for at in addresses {
+            self.backends.entry(*at).or_insert_with(|| {
+                let mut it = Backend::default();
+                it.pause.send_replace(Duration::from_millis(self.checker.checks.interval));
+                it.tasks.spawn(tasks::check(
+                    self.checker.clone(),
+                    *at,
+                    it.pause.subscribe(),
+                    self.sender.clone(),
+                ));
+                it.tasks.spawn(tasks::ask_for_services(*at, self.sender.clone()));
+                it
+            });
+        }
+    }
+
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.backends.keys().copied()
+    }
+
+    /// Sets the pause between the checks of each backend. `is_used` tells which backends may have clients.
+    pub(crate) fn pace(&self, is_used: impl Fn(SocketAddr) -> bool) {
+        let used = self.backends.iter().filter(|it| is_used(*it.0));
+        let doubt = used.filter_map(|it| it.1.in_doubt_since).max();
+        let checks = &self.checker.checks;
+        // `None` is the least value, so this is `None` while any backend passes.
+        let outage = self.backends.values().map(|it| Some(it.in_doubt_since?.elapsed())).min();
+        let share = outage.flatten().unwrap_or_default().div_duration_f32(BACKOFF_TIME).min(1.0);
+        let least = self.outage_pause.mul_f32(share);
+        for (at, backend) in &self.backends {
+            let pause = match doubt {
+                Some(since) if since.elapsed() < HURRY => {
+                    Duration::from_millis(checks.fast_interval)
+                }
+                None if !is_used(*at) => IDLE_PAUSE,
+                _ => Duration::from_millis(checks.interval),
+            };
+            let pause = pause.max(least);
+            backend.pause.send_if_modified(|it| std::mem::replace(it, pause) != pause);
+        }
+    }
+
+    /// Waits briefly for events, and returns all that have arrived.
+    pub(crate) async fn events(&mut self) -> Vec<(SocketAddr, Event)> {
+        let mut events = Vec::new();
+        // Without events, the list stays empty.
+        let _ = timeout(TICK, self.receiver.recv_many(&mut events, usize::MAX)).await;
+        events
+    }
+
+    /// Records events. Returns the backends that should lose their clients, each with a backend that is better.
+    pub(crate) fn judge(
+        &mut self,
+        events: Vec<(SocketAddr, Event)>,
+        routing: &mut Routing,
+    ) -> BTreeMap<SocketAddr, SocketAddr> {
+        let mut passed = BTreeSet::new();
+        for (at, event) in events {
+            if matches!(event, Event::Passed { .. }) {
+                passed.insert(at);
+            }
+            self.record(at, event, routing);
+        }
+        let due =
+            |better: SocketAddr| routing.to_cut(better).into_iter().map(move |it| (it, better));
+        passed.into_iter().flat_map(due).collect()
+    }
+
+    fn record(&mut self, at: SocketAddr, event: Event, routing: &mut Routing) {
+        let others: Vec<_> = self
+            .backends
+            .iter()
+            .filter(|it| *it.0 != at)
+            .map(|(at, it)| (*at, it.in_doubt_since.is_some()))
+            .collect();
+        let Some(backend) = self.backends.get_mut(&at) else { return };
+        match event {
+            Event::Passed { took, is_new_connection } => {
+                let was_interrupted = !backend.has_passed || INTERRUPTION <= took;
+                backend.was_late = Duration::from_millis(self.checker.checks.timeout) <= took;
+                (backend.has_passed, backend.in_doubt_since) = (true, None);
+                if is_new_connection {
+                    backend.quickest = Some(backend.quickest.map_or(took, |it| it.min(took)));
+                }
+                if backend.last_failure.take().is_some() {
+                    log(&format!("{at} passes its check again"));
+                }
+                routing.pass(at, None, Instant::now());
+                for (other, is_in_doubt) in others {
+                    if was_interrupted {
+                        routing.await_longer(other, at);
+                    }
+                    if !is_in_doubt {
+                        routing.excuse(other);
+                    }
+                }
+            }
+            Event::Late => drop(backend.in_doubt_since.get_or_insert_with(Instant::now)),
+            Event::Failed(failure) => {
+                backend.has_passed = false;
+                backend.in_doubt_since.get_or_insert_with(Instant::now);
+                routing.fail(at);
+                for (other, _) in others.iter().filter(|_| failure.answer == Answer::LacksEtcd) {
+                    routing.await_longer(at, *other);
+                }
+                if backend.last_failure.as_ref() != Some(&failure) {
+                    log(&format!("{at} fails its check: {}", failure.text));
+                }
+                backend.last_failure = Some(failure);
+            }
+            Event::Services(answer) => {
+                (backend.is_asked, backend.reaches_services) = (true, answer);
+            }
+        }
+    }
+
+    /// Returns true if the backend answers its checks.
+    pub(crate) fn is_serving(&self, at: SocketAddr) -> bool {
+        self.backends.get(&at).is_some_and(Backend::is_serving)
+    }
+
+    /// Returns true if the backend has passed its last check. An overdue check counts against it only if the last one was on time.
+    pub(crate) fn is_answering(&self, at: SocketAddr) -> bool {
+        let backend = self.backends.get(&at);
+        backend.is_some_and(|it| it.has_passed && (it.in_doubt_since.is_none() || it.was_late))
+    }
+
+    /// Returns the shortest time in which the backend has passed a check on a new connection.
+    pub(crate) fn quickest(&self, at: SocketAddr) -> Option<Duration> {
+        self.backends.get(&at)?.quickest
+    }
+
+    /// Lists the backends whose hosts were asked whether they reach Services.
+    pub(crate) fn asked(&self) -> BTreeSet<SocketAddr> {
+        self.backends.iter().filter(|it| it.1.is_asked).map(|it| *it.0).collect()
+    }
+
+    /// Lists the backends whose hosts do not reach Services, provided that another backend serves whose host does.
+    pub(crate) fn withheld(&self) -> BTreeSet<SocketAddr> {
+        let has_better =
+            self.backends.values().any(|it| it.reaches_services == Some(true) && it.is_serving());
+        self.backends
+            .iter()
+            .filter(|it| has_better && it.1.reaches_services == Some(false))
+            .map(|it| *it.0)
+            .collect()
+    }
+}

@@ -1,0 +1,158 @@
+//! The checks of the etcd members. They use the API server's own certificate, and read its files again for each connection.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "checks members by the clock, with files of the API server"
+)]
+
+use std::convert::Infallible;
+use std::error::Error;
+use std::fs;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clients::etcd::{Api, Credentials};
+use formats::etcd_proxy::SERVER_NAME;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::UnixStream;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
+
+use super::etcd::Proxy;
+use super::leadership::Answer;
+use super::pool::connect;
+use super::routing::INTERVAL;
+use crate::error::chain;
+use crate::host::log::log;
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// The number of checks on one connection. A new connection shows that the certificates still work.
+const CHECKS_PER_CONNECTION: usize = 20;
+
+/// Every so many checks, a member is also asked for the member list.
+const CHECKS_PER_LIST: usize = 4;
+
+/// The pause after a failed connection. etcd logs each failed handshake.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+
+/// Checks a member until the task is aborted.
+pub(super) async fn follow(proxy: Arc<Proxy>, at: SocketAddr) {
+    let mut logged = None;
+    loop {
+        let opened = open(&proxy, at).await.map_err(|it| chain(&*it));
+        proxy.note_handshake(at, opened.as_ref().map(drop).map_err(Clone::clone));
+        let (checked, pause) = match opened {
+            Ok(api) => tokio::select! {
+                checked = check_repeatedly(&proxy, at, &api, &mut logged) => (checked, INTERVAL),
+                never = follow_leader(&proxy, at, &api) => match never {},
+            },
+            Err(error) => (Err(error), RECONNECT_PAUSE),
+        };
+        let Err(error) = checked else { continue };
+        proxy.pool.state().routing.fail(at);
+        if logged.as_ref() != Some(&error) {
+            log(&format!("{at} fails its check: {error}"));
+            logged = Some(error);
+        }
+        sleep(pause).await;
+    }
+}
+
+/// Checks a member on one connection. `logged` is the last failure in the log, if the member has not recovered since.
+async fn check_repeatedly(
+    proxy: &Proxy,
+    at: SocketAddr,
+    api: &Api,
+    logged: &mut Option<String>,
+) -> Result<(), String> {
+    for count in 0..CHECKS_PER_CONNECTION {
+        let began = Instant::now();
+        let read = api.read_with_quorum().await;
+        proxy.leadership().note_read(began.elapsed(), Instant::now());
+        let term = read.map_err(|it| chain(&it))?;
+        proxy.pool.state().routing.pass(at, term, Instant::now());
+        if logged.take().is_some() {
+            log(&format!("{at} passes its check again"));
+        }
+        cut(proxy, at).await;
+        if count % CHECKS_PER_LIST == 0 {
+            let listed = api.voter_addresses().await.map_err(|it| chain(&it))?;
+            proxy.members().report(at, listed);
+        }
+        sleep(INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// While the cluster is slow, measures how soon the member answers by itself. Makes it hand over the leadership if it alone is late.
+async fn follow_leader(proxy: &Proxy, at: SocketAddr, api: &Api) -> Infallible {
+    loop {
+        sleep(INTERVAL).await;
+        let began = Instant::now();
+        if !proxy.leadership().needs_answer(at, began) {
+            continue;
+        }
+        // The checks report a member that does not answer.
+        let Ok(status) = api.status().await else { continue };
+        let id = status.header.unwrap_or_default().member_id;
+        let answer = Answer { id, leader: status.leader, took: began.elapsed() };
+        let order = proxy.members().in_use(false);
+        let Some(successor) = proxy.leadership().note(at, answer, &order, Instant::now()) else {
+            continue;
+        };
+        log(&format!("moving etcd's leadership from {at} to {successor:x}: it alone answers late"));
+        if let Err(error) = api.move_leader(successor).await {
+            log(&chain(&error));
+        }
+    }
+}
+
+/// Cuts the connections that the passed check of `at` has shown to be useless.
+///
+/// A new connection to `at` must work first. Established connections survive an expired certificate, but could not be replaced.
+async fn cut(proxy: &Proxy, at: SocketAddr) {
+    if proxy.pool.state().to_cut(at).is_empty() || try_client(proxy, connect(at)).await.is_err() {
+        return;
+    }
+    let due = proxy.pool.state().to_cut(at);
+    for member in due {
+        let count = proxy.pool.state().cut(member);
+        let reason = if member == at {
+            "etcd has lost its leader and elected another".to_owned()
+        } else {
+            format!("it does not pass its checks, but {at} does")
+        };
+        log(&format!("closed {count} connections to {member}: {reason}"));
+    }
+}
+
+/// Waits until a client can use etcd through the proxy's own socket.
+pub(super) async fn until_forwarded(proxy: &Proxy) {
+    while try_client(proxy, UnixStream::connect(SERVER_NAME)).await.is_err() {
+        sleep(RECONNECT_PAUSE).await;
+    }
+}
+
+/// Connects and reads as an API server would. With TLS 1.3, only a request shows whether etcd accepts the client's certificate.
+async fn try_client<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+    proxy: &Proxy,
+    stream: impl Future<Output = std::io::Result<S>>,
+) -> Result<(), Failure> {
+    let credentials = credentials(proxy).await?;
+    Api::open_by_name(stream.await?, SERVER_NAME, &credentials).await?.read_with_quorum().await?;
+    Ok(())
+}
+
+async fn open(proxy: &Proxy, at: SocketAddr) -> Result<Api, Failure> {
+    let credentials = credentials(proxy).await?;
+    Ok(Api::open_by_name(connect(at).await?, SERVER_NAME, &credentials).await?)
+}
+
+async fn credentials(proxy: &Proxy) -> Result<Credentials, Failure> {
+    let paths = proxy.credentials();
+    let read =
+        |path: String| fs::read_to_string(&path).map_err(|it| format!("cannot read {path}: {it}"));
+    let [ca, certificate, key] = spawn_blocking(move || paths.map(read)).await?;
+    Ok(Credentials::new(&ca?, &certificate?, &key?)?)
+}

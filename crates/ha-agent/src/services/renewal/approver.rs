@@ -1,0 +1,178 @@
+//! Approver of kubelet serving certificates, for which Kubernetes has no built-in controller (ADR 0024).
+#![expect(clippy::disallowed_methods, reason = "measures for how long a Lease has not changed")]
+
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use clients::kubernetes::{Api, CallError, Credentials, Request};
+use formats::node::APPROVER_LEASE;
+use formats::renewal::Approver;
+use serde_json::json;
+use time::OffsetDateTime;
+use tokio::time::{Instant, sleep};
+
+use super::serving_request::{Reserved, check, names_in};
+use crate::error::chain;
+use crate::host::files::path_handle::{HostPath, Root};
+use crate::host::log::log;
+use crate::host::pem::read_pem;
+use crate::host::system::clock;
+use crate::host::{local_port, pki};
+use crate::services::cluster::dns_pods::Spreader;
+use crate::services::cluster::objects::{API_SLICE, Lease, Node, SigningRequest, Slice};
+use crate::services::daemon::log_once;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const LEASE_DURATION: Duration = Duration::from_secs(15);
+/// Maximum age of a connection. It is shorter than the lifetime of the connection's client certificate.
+const MAX_SESSION_AGE: Duration = Duration::from_mins(4);
+const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
+
+struct State<'a> {
+    root: &'a Root,
+    settings: &'a Approver,
+    /// The Lease's last observed resource version, and the local time at which it was first seen. Expiry is therefore independent of
+    /// other hosts' clocks.
+    lease: (String, Instant),
+    /// Log lines already written about pending requests, so that each is logged once.
+    pending: BTreeSet<String>,
+    spreader: Spreader,
+    /// The last failure of `spreader`, if it has not succeeded since.
+    unspread: Option<String>,
+}
+
+/// Approves certificate requests and spreads the CoreDNS pods while this host holds the approver's Lease. Never returns.
+pub(super) async fn run(root: &Root, settings: &Approver) {
+    let mut state = State {
+        root,
+        settings,
+        lease: (String::new(), Instant::now()),
+        pending: BTreeSet::new(),
+        spreader: Spreader::default(),
+        unspread: None,
+    };
+    let mut logged = String::new();
+    loop {
+        let error = state.session().await.err().map(|it| {
+            format!("cannot check the certificate requests of kubelets: {}", chain(&*it))
+        });
+        if let Some(error) = error.filter(|it| *it != logged) {
+            log(&error);
+            logged = error;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Connects to the host's API server as an administrator.
+pub(super) async fn connect(root: &Root, settings: &Approver) -> Result<Api, Box<dyn Error>> {
+    let (stream, _) = local_port::connect(&settings.server.to_string()).await?;
+    Ok(Api::open(stream, settings.server.ip(), &credentials(root, settings)?).await?)
+}
+
+/// Issues the credentials of an administrator, which are valid for a few minutes.
+pub(super) fn credentials(root: &Root, settings: &Approver) -> Result<Credentials, Box<dyn Error>> {
+    let Approver { pki, group, .. } = settings;
+    let ca = pki::find(root, &HostPath::parse(format!("{pki}/ca").as_bytes())?)?;
+    let trusted = read_pem(root, format!("{pki}/ca.crt").as_bytes())?;
+    Ok(pki::credentials(&ca, &trusted, group, clock::now())?)
+}
+
+impl State<'_> {
+    async fn session(&mut self) -> Result<(), Box<dyn Error>> {
+        let (api, began) = (connect(self.root, self.settings).await?, Instant::now());
+        while began.elapsed() < MAX_SESSION_AGE {
+            if self.leads(&api).await? {
+                self.approve(&api).await?;
+                let failure = self.spreader.spread(&api).await.err();
+                log_once(
+                    &mut self.unspread,
+                    failure.map(|it| format!("cannot spread the CoreDNS pods: {}", chain(&it))),
+                );
+            }
+            // Every request adds a line to the audit log, so poll less often until the Lease exists, as in a cluster without nodes.
+            sleep(if self.lease.0.is_empty() { 5 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
+        }
+        Ok(())
+    }
+
+    async fn leads(&mut self, api: &Api) -> Result<bool, CallError> {
+        let path =
+            format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{APPROVER_LEASE}");
+        let Some(lease) = api.get::<Lease>(&path).await? else { return Ok(false) };
+        let (version, own) = (&lease.metadata.resource_version, self.settings.server.to_string());
+        if *version != self.lease.0 {
+            self.lease = (version.clone(), Instant::now());
+        }
+        match (&lease.spec.holder_identity, self.lease.1.elapsed()) {
+            (Some(holder), age) if *holder == own && age < LEASE_DURATION / 3 => return Ok(true),
+            (Some(holder), age) if *holder != own && age < LEASE_DURATION => return Ok(false),
+            _ => {}
+        }
+        let now = OffsetDateTime::UNIX_EPOCH + time::Duration::nanoseconds(clock::now());
+        let now = format!(
+            "{}T{:02}:{:02}:{:02}.000000Z",
+            now.date(),
+            now.hour(),
+            now.minute(),
+            now.second()
+        );
+        let change = json!({
+            "metadata": { "resourceVersion": version },
+            "spec": { "holderIdentity": own, "leaseDurationSeconds": LEASE_DURATION.as_secs(), "renewTime": now },
+        });
+        match api.request(Request::Patch(&change), &path).await {
+            Err(error) if error.status() == Some(409) => Ok(false),
+            taken => taken.map(|it| it.is_some()),
+        }
+    }
+
+    /// Approves the valid requests. The others stay pending: the node may report the address later, or an administrator may approve
+    /// them.
+    async fn approve(&mut self, api: &Api) -> Result<(), Box<dyn Error>> {
+        let mut requests: Vec<SigningRequest> =
+            api.list(REQUESTS, "spec.signerName=kubernetes.io/kubelet-serving").await?;
+        requests.retain(|it| it.status.conditions.is_empty());
+        if requests.is_empty() {
+            return Ok(());
+        }
+        let nodes: Vec<Node> = api.list("/api/v1/nodes", "").await?;
+        let own = read_pem(self.root, format!("{}/apiserver.crt", self.settings.pki).as_bytes())?;
+        let api_names = names_in(&own).ok_or("cannot parse the certificate of the API server")?;
+        let slice: Slice = api.get(API_SLICE).await?.unwrap_or_default();
+        // With `service_endpoints`, the EndpointSlice has the load balancers instead of the API servers.
+        let configured =
+            self.settings.service.iter().flat_map(|it| it.servers.iter().chain(&it.balancers));
+        let reserved = Reserved {
+            api_names,
+            serving_names: self.settings.serving_names.clone(),
+            servers: slice
+                .hosts()
+                .chain(configured.chain([&self.settings.server]).map(SocketAddr::ip))
+                .collect(),
+        };
+
+        let logged = std::mem::take(&mut self.pending);
+        for request in requests {
+            let (name, user) = (&request.metadata.name, &request.spec.username);
+            if let Err(why) = check(&request, &nodes, &reserved) {
+                let line =
+                    format!("certificate request {name:?} of {user:?} is not approved: {why}");
+                if !logged.contains(&line) {
+                    log(&line);
+                }
+                self.pending.insert(line);
+                continue;
+            }
+            let change = json!({
+                "metadata": { "resourceVersion": request.metadata.resource_version },
+                "status": { "conditions": [{ "type": "Approved", "status": "True", "reason": "NodeVerified" }] },
+            });
+            api.request(Request::Patch(&change), &format!("{REQUESTS}/{name}/approval")).await?;
+            log(&format!("approved certificate request {name} of {user:?}"));
+        }
+        Ok(())
+    }
+}

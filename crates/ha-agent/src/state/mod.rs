@@ -1,6 +1,0 @@
-//! Data that the agent keeps on the host between runs: the journal and the records.
-
-pub(crate) mod directory;
-pub(crate) mod journal;
-pub(crate) mod line_format;
-pub(crate) mod record;
