@@ -14,7 +14,8 @@ use crate::name::Name;
 pub(super) fn interrupt(
     desired: &Desired,
     observed: &Observed,
-    (key, facts): (&Name, &Facts),
+    key: &Name,
+    facts: &Facts,
     step: Step,
 ) -> Next<Step, Refusal> {
     let others = || observed.seen().filter(|(other, _)| *other != key).map(|(_, it)| it);
