@@ -35,6 +35,13 @@ pub(super) struct Leaving<'a> {
     pub(super) key: Option<&'a Name>,
 }
 
+impl<'a> MemberView<'a> {
+    /// Returns the key and its host's facts, or `None` if the host is unreachable.
+    pub(super) fn seen(&self) -> Option<(&'a Name, &'a Facts)> {
+        Some((self.name, self.facts?))
+    }
+}
+
 impl<'a> View<'a> {
     /// Matches members to keys by data first, then by address, then by name, because keys can be renamed and addresses reassigned.
     pub(super) fn new(desired: &'a Desired, observed: &'a Observed, cluster: &'a Cluster) -> Self {
@@ -55,19 +62,16 @@ impl<'a> View<'a> {
         for member_view in member_views.iter_mut().filter(|it| it.member.is_none()) {
             member_view.member = take(&mut free, |it| it.name == member_view.name.as_str());
         }
-        let view = Self { desired, observed, cluster, member_views, leaving: Vec::new() };
-        let former: Vec<_> = view.other_hosts().collect();
-        let leaving = free.into_iter().map(|member| {
-            let is_it = |it: &&(&'a Name, &'a Former)| {
-                holds(it.1.host.seen(), member.id) || member.peer_urls.contains(&it.1.peer_url)
-            };
-            // If the key now points to another host, the old member still has the key as its name.
-            let namesake = || observed.former.keys().find(|it| it.as_str() == member.name);
-            let key = former.iter().find(is_it).map(|(name, _)| *name).or_else(namesake);
-            Leaving { member, key }
-        });
-        let leaving = leaving.collect();
-        Self { leaving, ..view }
+        let leaving = free
+            .into_iter()
+            .map(|member| Leaving { member, key: former_key(observed, member) })
+            .collect();
+        Self { desired, observed, cluster, member_views, leaving }
+    }
+
+    /// Returns the desired hosts that are reachable.
+    pub(super) fn seen(&self) -> Vec<(&'a Name, &'a Facts)> {
+        self.member_views.iter().filter_map(MemberView::seen).collect()
     }
 
     /// Returns the former hosts that are not the machine of a desired member.
@@ -93,7 +97,8 @@ impl<'a> View<'a> {
 
     /// Returns another member that still uses the peer URL desired for this key.
     pub(super) fn taken_by(&self, member_view: &MemberView) -> Option<&'a Member> {
-        let (url, own) = (self.url(member_view), member_view.member.map(|it| it.id));
+        let url = self.url(member_view);
+        let own = member_view.member.map(|member| member.id);
         let mut others = self.cluster.members.iter().filter(|it| Some(it.id) != own);
         others.find(|it| it.peer_urls.contains(&url))
     }
@@ -133,6 +138,19 @@ impl<'a> View<'a> {
     }
 }
 
+/// Returns the key that a member had before it was removed from the spec or its host was changed.
+fn former_key<'a>(observed: &'a Observed, member: &Member) -> Option<&'a Name> {
+    let host_of_member = others(observed).find(|(_, former)| {
+        holds(former.host.seen(), member.id) || member.peer_urls.contains(&former.peer_url)
+    });
+    match host_of_member {
+        Some((key, _)) => Some(key),
+        // If the key now points to another host, the old member still has the key as its name.
+        None => observed.former.keys().find(|key| key.as_str() == member.name),
+    }
+}
+
+/// Removes the first matching member from `free`, and returns it.
 fn take<'a>(free: &mut Vec<&'a Member>, is_it: impl Fn(&Member) -> bool) -> Option<&'a Member> {
     let at = free.iter().position(|it| is_it(it))?;
     Some(free.remove(at))
