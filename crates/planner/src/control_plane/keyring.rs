@@ -26,6 +26,16 @@ pub struct Kms {
 impl Kms {
     /// The plugin's name in the encryption configuration. It must never change: every Secret in etcd is prefixed with it.
     pub const NAME: &'static str = "ha-kms";
+
+    /// Renders the plugin as a provider of the encryption configuration.
+    fn provider(&self) -> String {
+        let name = Self::NAME;
+        let socket = &self.socket;
+        let timeout = self.timeout.as_millis();
+        format!(
+            "  - kms:\n      apiVersion: v2\n      name: {name}\n      endpoint: unix://{socket}\n      timeout: {timeout}ms\n"
+        )
+    }
 }
 
 /// A key pair for service account tokens, in PEM.
@@ -48,8 +58,11 @@ pub struct NamedKey {
 impl NamedKey {
     /// Returns the entry of one of the control plane's own keys.
     pub fn own(generation: u32, key: &EncryptionKey) -> Self {
-        let (name, secret) = (EncryptionKey::name(generation), key.base64().to_owned());
-        Self { provider: "secretbox".to_owned(), name, secret }
+        Self {
+            provider: "secretbox".to_owned(),
+            name: EncryptionKey::name(generation),
+            secret: key.base64().to_owned(),
+        }
     }
 
     /// Returns the text that stands for an inherited key in a comma-separated list of fingerprints.
@@ -100,23 +113,30 @@ impl Keyring {
 
     /// Returns all encryption keys with their generations, oldest first.
     pub fn all_encryption_keys(&self) -> impl Iterator<Item = (u32, &EncryptionKey)> {
-        let later = self.encryption_keys.iter().map(|(number, key)| (*number, key));
-        self.first.iter().map(|it| (1, it)).chain(later)
+        let later = self.encryption_keys.iter().map(|(generation, key)| (*generation, key));
+        self.first.iter().map(|key| (1, key)).chain(later)
+    }
+
+    /// Returns all encryption keys with their generations: the active key, and then the others from the oldest.
+    fn keys_with_active_first(&self) -> Vec<(u32, &EncryptionKey)> {
+        let mut keys: Vec<_> = self.all_encryption_keys().collect();
+        keys.sort_by_key(|(generation, _)| *generation != self.rotation.active.encryption_key);
+        keys
     }
 
     /// Deletes the service account keys whose tokens are no longer accepted.
     pub fn delete_retired_keys(&mut self) {
         let Rotation { trusts_previous, newest, .. } = self.rotation;
-        self.account_keys.retain(|it, _| trusts_previous || *it == newest.service_account_key);
+        self.account_keys
+            .retain(|generation, _| trusts_previous || *generation == newest.service_account_key);
     }
 
     /// Lists the keys that Secrets may be encrypted with, by their fingerprints and with the active key first. The KMS plugin and
     /// inherited keys are listed by their names.
     pub fn fingerprints(&self) -> Vec<String> {
-        let mut keys: Vec<_> = self.all_encryption_keys().collect();
-        keys.sort_by_key(|it| it.0 != self.rotation.active.encryption_key);
-        let mut all: Vec<_> = keys.iter().map(|it| it.1.fingerprint()).collect();
-        all.extend(self.inherited.iter().map(|it| NamedKey::label(&it.provider, &it.name)));
+        let own = self.keys_with_active_first().into_iter().map(|(_, key)| key.fingerprint());
+        let inherited = self.inherited.iter().map(|key| NamedKey::label(&key.provider, &key.name));
+        let mut all: Vec<_> = own.chain(inherited).collect();
         match self.rotation.kms {
             KmsUse::None => {}
             KmsUse::Reads => all.push(Kms::NAME.to_owned()),
@@ -129,29 +149,17 @@ impl Keyring {
     /// missing.
     pub(super) fn encryption(&self, desired: &Desired) -> Option<String> {
         self.first.as_ref()?;
-        let active = self.rotation.active.encryption_key;
-        let mut keys: Vec<_> = self.all_encryption_keys().collect();
-        keys.retain(|it| active <= it.0 || self.rotation.needs_rewrite(desired));
-        keys.sort_by_key(|it| it.0 != active);
-        let mut secretbox = "  - secretbox:\n      keys:\n".to_owned();
-        for &(generation, key) in &keys {
-            let (name, secret) = (EncryptionKey::name(generation), key.base64());
-            // Writing to a string cannot fail.
-            let _ = writeln!(secretbox, "      - name: {name}\n        secret: {secret}");
+        let mut keys = self.keys_with_active_first();
+        if !self.rotation.needs_rewrite(desired) {
+            // No Secret is encrypted with a key that is older than the active one.
+            keys.retain(|(generation, _)| self.rotation.active.encryption_key <= *generation);
         }
-        let mut inherited = String::new();
-        for it in self.inherited.iter().filter(|_| keys.iter().any(|it| it.0 == 1)) {
-            let keys = json!({ "keys": [{ "name": it.name, "secret": it.secret }] });
-            let _ = writeln!(inherited, "  - {}: {keys}", it.provider);
-        }
-        let kms = desired.kms.as_ref().map(|Kms { socket, timeout }| {
-            let (name, timeout) = (Kms::NAME, timeout.as_millis());
-            format!("  - kms:\n      apiVersion: v2\n      name: {name}\n      endpoint: unix://{socket}\n      timeout: {timeout}ms\n")
-        });
-        let mut providers = [secretbox, kms.unwrap_or_default()];
-        if self.rotation.kms == KmsUse::Writes {
-            providers.reverse();
-        }
+        let secretbox = secretbox_provider(&keys);
+        let kms = desired.kms.as_ref().map(Kms::provider).unwrap_or_default();
+        let own =
+            if self.rotation.encrypts_with_kms() { [kms, secretbox] } else { [secretbox, kms] };
+        let has_first_key = keys.iter().any(|(generation, _)| *generation == 1);
+        let inherited = if has_first_key { self.inherited_providers() } else { String::new() };
         Some(format!(
             "\
 apiVersion: apiserver.config.k8s.io/v1
@@ -162,8 +170,19 @@ resources:
   providers:
 {}{inherited}  - identity: {{}}
 ",
-            providers.concat()
+            own.concat()
         ))
+    }
+
+    /// Renders each inherited key as a provider of the encryption configuration.
+    fn inherited_providers(&self) -> String {
+        let mut text = String::new();
+        for key in &self.inherited {
+            let keys = json!({ "keys": [{ "name": key.name, "secret": key.secret }] });
+            // Writing to a string cannot fail.
+            let _ = writeln!(text, "  - {}: {keys}", key.provider);
+        }
+        text
     }
 
     /// Returns the names and contents of a component's service account key files in the PKI directory. There are none before the first
@@ -173,16 +192,31 @@ resources:
         desired: &Desired,
         component: Component,
     ) -> Vec<(&'static str, String)> {
+        if desired.rotations.service_account_key == 1 {
+            return Vec::new();
+        }
         let names = AccountFiles::of(desired);
-        let signer = self.account_keys.get(&self.rotation.active.service_account_key);
-        let signer = signer.map(|it| it.private.clone()).unwrap_or_default();
-        let trusted = self.account_keys.values().map(|it| it.public.as_str()).collect();
-        match (component, desired.rotations.service_account_key) {
-            (Component::Scheduler, _) | (_, 1) => Vec::new(),
-            (Component::ApiServer, _) => vec![(names.trusted, trusted), (names.signer, signer)],
-            (Component::ControllerManager, _) => vec![(names.manager, signer)],
+        let active = self.account_keys.get(&self.rotation.active.service_account_key);
+        let signer = active.map(|key| key.private.clone()).unwrap_or_default();
+        let trusted = self.account_keys.values().map(|key| key.public.as_str()).collect();
+        match component {
+            Component::ApiServer => vec![(names.trusted, trusted), (names.signer, signer)],
+            Component::ControllerManager => vec![(names.manager, signer)],
+            Component::Scheduler => Vec::new(),
         }
     }
+}
+
+/// Renders the control plane's own keys as a provider of the encryption configuration.
+fn secretbox_provider(keys: &[(u32, &EncryptionKey)]) -> String {
+    let mut text = "  - secretbox:\n      keys:\n".to_owned();
+    for &(generation, key) in keys {
+        let name = EncryptionKey::name(generation);
+        let secret = key.base64();
+        // Writing to a string cannot fail.
+        let _ = writeln!(text, "      - name: {name}\n        secret: {secret}");
+    }
+    text
 }
 
 /// The file names of the service account keys. `sa.key` never changes, because it identifies the nodes of one control plane.

@@ -66,29 +66,49 @@ pub fn check_minor_change(written: u16, wanted: u16) -> Result<(), VersionError>
     Ok(())
 }
 
+/// Returns true if this control plane has ever started an API server on the node.
 fn has_started(facts: &Facts) -> bool {
     facts.is_begun && facts.owner.is_us()
 }
 
-fn started<'a>(view: &'a View) -> impl Iterator<Item = Minors> + 'a {
-    view.seen().filter(|it| has_started(it.1)).map(|it| it.1.minors)
+/// Returns the versions of the reachable desired nodes that have started.
+fn of_started_nodes<'a>(view: &'a View) -> impl Iterator<Item = Minors> + 'a {
+    view.seen().filter(|(_, facts)| has_started(facts)).map(|(_, facts)| facts.minors)
 }
 
-fn written(view: &View) -> Option<u16> {
-    let leaving = view.leaving().filter_map(|it| it.1.minors.running);
-    started(view).filter_map(Minors::written).chain(leaving).max()
+/// Returns the versions of the reachable former nodes.
+fn of_leaving_nodes<'a>(view: &'a View) -> impl Iterator<Item = Minors> + 'a {
+    view.leaving().map(|(_, facts)| facts.minors)
 }
 
+/// Returns the highest version that may have written to etcd, according to all reachable nodes.
+fn highest_written(view: &View) -> Option<u16> {
+    let leaving = of_leaving_nodes(view).filter_map(|minors| minors.running);
+    of_started_nodes(view).filter_map(Minors::written).chain(leaving).max()
+}
+
+/// Returns the highest version that an API server runs as, or that a desired node would start with.
+fn highest_deployed(view: &View) -> Option<u16> {
+    let leaving = of_leaving_nodes(view).filter_map(|minors| minors.running);
+    of_started_nodes(view)
+        .filter_map(|minors| minors.running.or(minors.on_disk))
+        .chain(leaving)
+        .max()
+}
+
+/// Returns the step that records `minor` on the started nodes for which that is due.
 fn record(view: &View, minor: u16, is_due: impl Fn(Minors) -> bool) -> PhaseResult {
-    let hosts = view.names_of(|it| has_started(it) && is_due(it.minors));
+    let hosts = view.names_of(|facts| has_started(facts) && is_due(facts.minors));
     (!hosts.is_empty()).then_some(Next::Act(Step::RecordMinor { hosts, minor, from: None }))
 }
 
 /// Returns the step for a node that was unreachable while a restore brought back the data of an earlier minor version.
 fn follow_restore(view: &View) -> Option<Step> {
-    let minor = started(view).filter(|it| it.knows_data()).filter_map(Minors::written).max()?;
-    let has_missed = |it: &Facts| has_started(it) && Some(minor) < it.minors.written();
-    let hosts = view.names_of(has_missed);
+    let minor = of_started_nodes(view)
+        .filter(|minors| minors.knows_data())
+        .filter_map(Minors::written)
+        .max()?;
+    let hosts = view.names_of(|facts| has_started(facts) && Some(minor) < facts.minors.written());
     (!hosts.is_empty()).then_some(Step::FollowRestore { hosts, minor })
 }
 
@@ -98,56 +118,71 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if let Some(step) = follow_restore(view) {
         return Some(Next::Act(step));
     }
-    let (written, wanted) = (written(view)?, view.desired.minor());
+    let written = highest_written(view)?;
+    let wanted = view.desired.minor();
     if written <= wanted {
-        return record(view, written, |it| it.recorded.is_some() && it.recorded < it.running);
+        let runs_ahead_of_record =
+            |minors: Minors| minors.recorded.is_some() && minors.recorded < minors.running;
+        return record(view, written, runs_ahead_of_record);
     }
-    // If an upgrade was rolled back or never restarted a node, the old version has served the data all along.
-    let mut all = started(view).chain(view.leaving().map(|it| it.1.minors));
-    let is_undone = view.node_views.iter().all(|it| it.facts.is_some() || it.last.is_none())
-        && view.seen().any(|it| it.1.serves())
-        && all.all(|it| it.on_disk.max(it.running) <= Some(wanted));
-    if is_undone {
-        return record(view, wanted, |it| Some(wanted) < it.recorded);
+    if is_upgrade_undone(view, wanted) {
+        return record(view, wanted, |minors| Some(wanted) < minors.recorded);
     }
     Some(Next::Refuse(Refusal::Version(VersionError::Irreversible { written, wanted })))
+}
+
+/// Returns true if an upgrade from `minor` was rolled back or never restarted a node. The old version has then served the data all
+/// along.
+fn is_upgrade_undone(view: &View, minor: u16) -> bool {
+    let misses_known_node =
+        view.node_views.iter().any(|node| node.facts.is_none() && node.last.is_some());
+    let is_serving = view.seen().any(|(_, facts)| facts.serves());
+    let has_newer_node = of_started_nodes(view)
+        .chain(of_leaving_nodes(view))
+        .any(|minors| Some(minor) < minors.on_disk.max(minors.running));
+    is_serving && !misses_known_node && !has_newer_node
 }
 
 /// Returns what must happen before a step that lets an API server act as a higher minor version: a snapshot in this run if it is the
 /// first such API server, and a record on each node.
 pub(super) fn protect(view: &View, step: &Step) -> PhaseResult {
-    let (minor, written) = (deployed_by(view, step)?, written(view)?);
-    let lowest = started(view).filter_map(|it| it.running).fold(written, u16::min);
+    let minor = deployed_by(view, step)?;
+    let written = highest_written(view)?;
+    let lowest = of_started_nodes(view).filter_map(|minors| minors.running).fold(written, u16::min);
     if let Err(error) = check_minor_change(lowest.min(minor), minor) {
         return Some(Next::Refuse(Refusal::Version(error)));
     }
     // An earlier run may have recorded `minor` and then failed. Its snapshot lacks all writes since, so the records do not decide.
-    let leaving = view.leaving().filter_map(|(_, facts)| facts.minors.running);
-    let acting = started(view).filter_map(|it| it.running.or(it.on_disk)).chain(leaving).max();
-    let from = acting.map_or(written, |acting| acting.min(written));
+    let from = highest_deployed(view).map_or(written, |deployed| deployed.min(written));
     if from < minor && !view.observed.has_upgrade_snapshot {
         let hosts = view.names_of(has_started);
         return Some(Next::Act(Step::RecordMinor { hosts, minor, from: Some(from) }));
     }
-    record(view, minor, |it| it.written().is_some_and(|it| it < minor))
+    record(view, minor, |minors| minors.written().is_some_and(|written| written < minor))
 }
 
 /// Returns the minor version of the API server that a step starts, or whose unit it writes.
 fn deployed_by(view: &View, step: &Step) -> Option<u16> {
-    let on_disk = |hosts: &[Name]| {
-        view.seen().filter(|it| hosts.contains(it.0)).filter_map(|it| it.1.minors.on_disk).max()
+    let highest_on_disk = |hosts: &[Name]| {
+        view.seen()
+            .filter(|(name, _)| hosts.contains(name))
+            .filter_map(|(_, facts)| facts.minors.on_disk)
+            .max()
     };
-    let has_server = |it: &[Component]| it.contains(&Component::ApiServer);
     match step {
-        Step::Reconfigure { components, version, .. } if has_server(components) => {
+        Step::Reconfigure { components, version, .. }
+            if components.contains(&Component::ApiServer) =>
+        {
             Some(view.desired.minor_of(*version))
         }
         Step::Prepare { version, .. } => Some(view.desired.minor_of(*version)),
         Step::Rewrite { .. } => Some(view.desired.minor()),
-        Step::Start { hosts, components } if has_server(components) => on_disk(hosts),
-        Step::Join { hosts } => on_disk(hosts),
+        Step::Start { hosts, components } if components.contains(&Component::ApiServer) => {
+            highest_on_disk(hosts)
+        }
+        Step::Join { hosts } => highest_on_disk(hosts),
         Step::Restart { host, component: Component::ApiServer } => {
-            on_disk(std::slice::from_ref(host))
+            highest_on_disk(std::slice::from_ref(host))
         }
         _ => None,
     }

@@ -1,6 +1,6 @@
 //! The reasons for the restarts in a plan. They are derived from the predicted steps, and never influence the planner's decisions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::slice::from_ref;
 
 use super::arguments::Component;
@@ -11,7 +11,7 @@ use super::keyring::Keyring;
 use super::layout::Layout;
 use super::observed::{Facts, Observed};
 use super::predict::predict;
-use super::rotation::{KmsUse, Rotation};
+use super::rotation::Rotation;
 use super::steps::Step;
 use super::unit::service;
 use super::version::Version;
@@ -91,24 +91,26 @@ pub fn renders_same(
     now: (&Desired, &Name),
     relevant_part: for<'a> fn(&str, &'a [u8]) -> &'a [u8],
 ) -> bool {
-    let rendered = |(desired, key): (&Desired, &Name)| {
+    let (old_spec, old_key) = before;
+    let (new_spec, new_key) = now;
+    let render = |desired: &Desired, key: &Name| {
         // The host's root directory is the same for both specs.
-        let at = Layout::new(&desired.name, "").ok()?;
+        let layout = Layout::new(&desired.name, "").ok()?;
         let placement = *desired.nodes.get(key)?;
-        let unit = service(desired, component, placement, before.0.version, &at);
-        let files =
-            files(desired, component, placement, &at, &Keyring::default()).into_iter().map(|it| {
-                let content = relevant_part(&it.path, it.content.as_bytes()).to_vec();
-                (it.path, content)
-            });
+        let unit = service(desired, component, placement, old_spec.version, &layout);
+        let contents: Vec<_> = files(desired, component, placement, &layout, &Keyring::default())
+            .into_iter()
+            .map(|file| {
+                let content = relevant_part(&file.path, file.content.as_bytes()).to_vec();
+                (file.path, content)
+            })
+            .collect();
         // The KMS settings are in the encryption configuration, which cannot be rendered without the nodes' keys.
-        let kms = desired.kms.clone().filter(|_| desired.needs_key(component));
-        Some((unit, files.collect::<Vec<_>>(), kms))
+        let kms = if desired.needs_key(component) { desired.kms.clone() } else { None };
+        Some((unit, contents, kms))
     };
-    match (rendered(before), rendered(now)) {
-        (Some(before), Some(now)) => before == now,
-        _ => false,
-    }
+    let old = render(old_spec, old_key);
+    old.is_some() && old == render(new_spec, new_key)
 }
 
 /// Returns a reason for each changed setting that requires a restart of the component on this node.
@@ -120,16 +122,18 @@ pub fn changed_settings(
     before: (&Desired, &Name),
     now: (&Desired, &Name),
 ) -> Vec<&'static str> {
-    let target: &Spec = now.0;
-    let (mut current, mut key) = (before.0.with_members(&target.etcd.endpoints), before.1);
+    let (old_spec, old_key) = before;
+    let (new_spec, new_key) = now;
+    let mut current = old_spec.with_members(&new_spec.etcd.endpoints);
+    let mut current_key = old_key;
     let mut reasons = Vec::new();
     for (reason, copy) in SETTINGS {
-        let edited = current.edited(|spec| copy(spec, target));
-        if !renders_same(component, (&current, key), (&edited, now.1), read_at_start) {
+        let edited = current.edited(|spec| copy(spec, new_spec));
+        if !renders_same(component, (&current, current_key), (&edited, new_key), read_at_start) {
             reasons.push(*reason);
         }
         current = edited;
-        key = now.1;
+        current_key = new_key;
     }
     reasons
 }
@@ -153,26 +157,21 @@ pub fn describe_steps(
         if let Step::Reconfigure { host, components, version } = step {
             let mut reasons: Vec<String> = Vec::new();
             for &component in components {
-                let running = facts(&simulated, host).and_then(|it| it.part(component).running);
-                let before =
-                    running.or(facts(&simulated, host).and_then(|it| it.part(component).on_disk));
-                if let Some(before) = before.filter(|it| it.version != *version) {
-                    add_once(&mut reasons, version_change(desired, before.version, *version));
+                reasons.extend(node_reasons(desired, &simulated, host, component, *version));
+                let keys_at_start = started.get(&(host, component)).copied();
+                if keys_at_start.is_none() {
+                    reasons.extend(changed(host, component).into_iter().map(str::to_owned));
                 }
-                if component == Component::ApiServer
-                    && facts(&simulated, host).is_some_and(|it| it.lacks_members(desired, host))
-                {
-                    add_once(&mut reasons, ETCD_MEMBERS.to_owned());
-                }
-                let (mut found, before) = match started.get(&(host, component)) {
-                    Some(keyring) => (Vec::new(), *keyring),
-                    None => (changed(host, component), rotation(observed, host)),
-                };
-                found.extend(changed_keys(component, desired, before, rotation(&simulated, host)));
-                for reason in found {
-                    add_once(&mut reasons, reason.to_owned());
-                }
+                let old_keys = keys_at_start.unwrap_or_else(|| rotation(observed, host));
+                let new_keys = rotation(&simulated, host);
+                reasons.extend(
+                    changed_keys(component, desired, old_keys, new_keys)
+                        .into_iter()
+                        .map(str::to_owned),
+                );
             }
+            let mut listed = BTreeSet::new();
+            reasons.retain(|reason| listed.insert(reason.clone()));
             lines.push(if reasons.is_empty() {
                 step.to_string()
             } else {
@@ -192,6 +191,28 @@ pub fn describe_steps(
     lines
 }
 
+/// Returns the reasons that follow from the component's state on the node: another version, or outdated etcd endpoints.
+fn node_reasons(
+    desired: &Desired,
+    observed: &Observed,
+    host: &Name,
+    component: Component,
+    version: Version,
+) -> Vec<String> {
+    let Some(facts) = facts(observed, host) else { return Vec::new() };
+    let part = facts.part(component);
+    let mut reasons = Vec::new();
+    if let Some(current) = part.running.or(part.on_disk)
+        && current.version != version
+    {
+        reasons.push(version_change(desired, current.version, version));
+    }
+    if component == Component::ApiServer && facts.lacks_members(desired, host) {
+        reasons.push(ETCD_MEMBERS.to_owned());
+    }
+    reasons
+}
+
 fn version_change(desired: &Desired, from: Version, to: Version) -> String {
     let change = if from < to { "upgrade" } else { "downgrade" };
     match desired.minor_of(to) {
@@ -200,18 +221,12 @@ fn version_change(desired: &Desired, from: Version, to: Version) -> String {
     }
 }
 
-fn add_once(reasons: &mut Vec<String>, reason: String) {
-    if !reasons.contains(&reason) {
-        reasons.push(reason);
-    }
-}
-
 fn facts<'a>(observed: &'a Observed, host: &Name) -> Option<&'a Facts> {
     observed.nodes.get(host)?.seen()
 }
 
 fn rotation(observed: &Observed, host: &Name) -> Rotation {
-    facts(observed, host).map(|it| it.rotation).unwrap_or_default()
+    facts(observed, host).map(|facts| facts.rotation).unwrap_or_default()
 }
 
 /// Returns the hosts and the components that a step starts with the desired settings.
@@ -232,27 +247,33 @@ fn changed_keys(
     before: Rotation,
     now: Rotation,
 ) -> Vec<&'static str> {
-    let encryption = |it: Rotation| {
-        let has_older_keys = 1 < it.newest.encryption_key && it.needs_rewrite(desired);
-        (
-            it.newest.encryption_key,
-            it.active.encryption_key,
-            it.kms == KmsUse::Writes,
-            has_older_keys,
-        )
-    };
-    let trusted = |it: Rotation| (it.newest.service_account_key, it.trusts_previous);
     let has_new_signer = before.active.service_account_key != now.active.service_account_key;
-    let (is_encryption_changed, is_account_changed) = match component {
-        Component::ApiServer => (
-            encryption(before) != encryption(now),
-            has_new_signer || trusted(before) != trusted(now),
-        ),
-        Component::ControllerManager => (false, has_new_signer),
-        Component::Scheduler => (false, false),
-    };
-    let all = [(is_encryption_changed, ENCRYPTION_KEYS), (is_account_changed, ACCOUNT_KEYS)];
-    all.into_iter().filter_map(|(is_changed, reason)| is_changed.then_some(reason)).collect()
+    let trusts_other_keys = before.newest.service_account_key != now.newest.service_account_key
+        || before.trusts_previous != now.trusts_previous;
+    let mut reasons = Vec::new();
+    match component {
+        Component::ApiServer => {
+            if is_encryption_changed(desired, before, now) {
+                reasons.push(ENCRYPTION_KEYS);
+            }
+            if has_new_signer || trusts_other_keys {
+                reasons.push(ACCOUNT_KEYS);
+            }
+        }
+        Component::ControllerManager if has_new_signer => reasons.push(ACCOUNT_KEYS),
+        Component::ControllerManager | Component::Scheduler => {}
+    }
+    reasons
+}
+
+/// Returns true if the encryption configuration differs between two states of the keyring.
+fn is_encryption_changed(desired: &Desired, before: Rotation, now: Rotation) -> bool {
+    let lists_older_keys =
+        |rotation: Rotation| 1 < rotation.newest.encryption_key && rotation.needs_rewrite(desired);
+    before.newest.encryption_key != now.newest.encryption_key
+        || before.active.encryption_key != now.active.encryption_key
+        || before.encrypts_with_kms() != now.encrypts_with_kms()
+        || lists_older_keys(before) != lists_older_keys(now)
 }
 
 #[cfg(test)]

@@ -28,11 +28,13 @@ impl Default for Generations {
 impl Generations {
     /// Finds a key whose generation is lower than in `other`. Returns its attribute name and its generation in `other`.
     pub fn reconciled_with(self, other: Self) -> Option<(&'static str, u32)> {
-        let all = [
-            ("encryption_key", self.encryption_key, other.encryption_key),
-            ("service_account_key", self.service_account_key, other.service_account_key),
-        ];
-        all.into_iter().find(|it| it.1 < it.2).map(|it| (it.0, it.2))
+        if self.encryption_key < other.encryption_key {
+            Some(("encryption_key", other.encryption_key))
+        } else if self.service_account_key < other.service_account_key {
+            Some(("service_account_key", other.service_account_key))
+        } else {
+            None
+        }
     }
 }
 
@@ -97,11 +99,11 @@ pub enum Phase {
 impl Rotation {
     /// Returns the state after all phases for this spec have finished.
     pub fn finished(desired: &Desired) -> Self {
-        let mut it = Self::default();
-        while let Some(phase) = it.next(desired) {
-            it = it.after(phase, desired);
+        let mut rotation = Self::default();
+        while let Some(phase) = rotation.next(desired) {
+            rotation = rotation.after(phase, desired);
         }
-        it
+        rotation
     }
 
     /// Returns true if Secrets may still be encrypted with any earlier key.
@@ -112,15 +114,23 @@ impl Rotation {
     /// Returns a text that changes whenever the recovery bundle has to be sealed again. Nodes store it next to the bundle.
     pub fn bundle_mark(self) -> String {
         let Generations { encryption_key, service_account_key } = self.newest;
-        let generations = format!("+{encryption_key}+{service_account_key}");
-        let parts = [
-            (self.newest != Generations::default(), generations.as_str()),
-            (self.active != self.newest, "+inactive"),
-            (self.kms == KmsUse::Writes, "+kms-writes"),
-            (self.kms == KmsUse::Reads, "+kms-reads"),
-            (1 < service_account_key && !self.trusts_previous, "+retired"),
-        ];
-        parts.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
+        let mut mark = if self.newest == Generations::default() {
+            String::new()
+        } else {
+            format!("+{encryption_key}+{service_account_key}")
+        };
+        if self.active != self.newest {
+            mark.push_str("+inactive");
+        }
+        match self.kms {
+            KmsUse::None => {}
+            KmsUse::Reads => mark.push_str("+kms-reads"),
+            KmsUse::Writes => mark.push_str("+kms-writes"),
+        }
+        if 1 < service_account_key && !self.trusts_previous {
+            mark.push_str("+retired");
+        }
+        mark
     }
 
     /// Returns the rotation that API servers start with after a recovery from a bundle.
@@ -129,63 +139,77 @@ impl Rotation {
     /// of them compatible. `trusts_previous`: tokens of older keys may still be accepted.
     #[must_use]
     pub fn recovered(self, desired: &Desired, trusts_previous: bool) -> Self {
-        let mut it = self.after(Phase::Switch, desired);
-        it.trusts_previous &= trusts_previous;
+        let mut recovered = self.after(Phase::Switch, desired);
+        recovered.trusts_previous &= trusts_previous;
         // The objects in etcd may be older or newer than the bundle.
-        it.kms = match (&desired.kms, it.kms) {
-            (None, _) => KmsUse::None,
-            (Some(_), KmsUse::Writes) => KmsUse::Writes,
-            (Some(_), _) => KmsUse::Reads,
-        };
-        if it.kms != KmsUse::None || it.rewrite != Rewrite::Needless {
-            it.rewrite = Rewrite::Pending;
+        if desired.kms.is_none() {
+            recovered.kms = KmsUse::None;
+        } else if recovered.kms == KmsUse::None {
+            recovered.kms = KmsUse::Reads;
         }
-        if (Self { revision: self.revision, ..it }) == self { self } else { it }
+        if recovered.kms != KmsUse::None || recovered.rewrite != Rewrite::Needless {
+            recovered.rewrite = Rewrite::Pending;
+        }
+        let differs_only_in_revision = Self { revision: self.revision, ..recovered } == self;
+        if differs_only_in_revision { self } else { recovered }
     }
 
     /// Returns the phase that is due, if any.
     pub fn next(self, desired: &Desired) -> Option<Phase> {
-        let is_moving = (desired.encryption == Encryption::Kms) != (self.kms == KmsUse::Writes);
-        let due = [
-            (Phase::Add, self.newest.reconciled_with(desired.rotations).is_some()),
-            (Phase::Switch, self.active != self.newest || is_moving),
-            (Phase::Rewrite, self.needs_rewrite(desired)),
-            (Phase::DropPrevious, self.trusts_previous && !desired.trusts_previous_account_key),
-        ];
-        due.into_iter().find_map(|(phase, is_due)| is_due.then_some(phase))
+        let wants_kms = desired.encryption == Encryption::Kms;
+        if self.newest.reconciled_with(desired.rotations).is_some() {
+            Some(Phase::Add)
+        } else if self.active != self.newest || wants_kms != self.encrypts_with_kms() {
+            Some(Phase::Switch)
+        } else if self.needs_rewrite(desired) {
+            Some(Phase::Rewrite)
+        } else if self.trusts_previous && !desired.trusts_previous_account_key {
+            Some(Phase::DropPrevious)
+        } else {
+            None
+        }
     }
 
     /// Returns the state after a phase.
     #[must_use]
     pub fn after(self, phase: Phase, desired: &Desired) -> Self {
-        let mut it = self;
+        let mut after = self;
         match phase {
-            Phase::Create => it = Self::finished(desired),
+            Phase::Create => after = Self::finished(desired),
             Phase::Add => {
-                it.newest = desired.rotations;
-                it.trusts_previous |=
-                    it.newest.service_account_key != self.newest.service_account_key;
+                after.newest = desired.rotations;
+                if after.newest.service_account_key != self.newest.service_account_key {
+                    after.trusts_previous = true;
+                }
             }
             Phase::Switch => {
-                it.active = it.newest;
-                it.kms = match (desired.encryption, it.kms) {
-                    (Encryption::Kms, _) => KmsUse::Writes,
-                    (_, KmsUse::None) => KmsUse::None,
-                    _ => KmsUse::Reads,
-                };
+                after.active = self.newest;
+                if desired.encryption == Encryption::Kms {
+                    after.kms = KmsUse::Writes;
+                } else if self.encrypts_with_kms() {
+                    after.kms = KmsUse::Reads;
+                }
             }
-            Phase::RequireRewrite => it.rewrite = Rewrite::Pending,
+            Phase::RequireRewrite => after.rewrite = Rewrite::Pending,
             Phase::Rewrite => {
-                let kms = if it.kms == KmsUse::Reads { KmsUse::None } else { it.kms };
-                (it.kms, it.rewrite) = (kms, Rewrite::Done(desired.etcd.generation));
+                after.rewrite = Rewrite::Done(desired.etcd.generation);
+                if self.kms == KmsUse::Reads {
+                    after.kms = KmsUse::None;
+                }
             }
-            Phase::DropPrevious => it.trusts_previous = false,
+            Phase::DropPrevious => after.trusts_previous = false,
         }
-        let encryption = |it: Self| (it.newest.encryption_key, it.kms == KmsUse::Writes);
-        if phase != Phase::Create && encryption(it) != encryption(self) {
-            it.rewrite = Rewrite::Pending;
+        let changes_encryption = after.newest.encryption_key != self.newest.encryption_key
+            || after.encrypts_with_kms() != self.encrypts_with_kms();
+        if phase != Phase::Create && changes_encryption {
+            after.rewrite = Rewrite::Pending;
         }
-        Self { revision: self.revision + 1, ..it }
+        Self { revision: self.revision + 1, ..after }
+    }
+
+    /// Returns true if the KMS plugin encrypts new Secrets.
+    pub(super) fn encrypts_with_kms(self) -> bool {
+        self.kms == KmsUse::Writes
     }
 }
 
@@ -204,8 +228,8 @@ impl fmt::Display for Phase {
 
 /// Copies the latest keyring to all nodes and adds the keys that the spec requires. This runs before any other file is written.
 pub(super) fn prepare(view: &View) -> PhaseResult {
-    let (desired, observed) = (view.desired, view.observed);
-    let ours = || all_hosts(observed).map(|it| it.1).filter(|it| it.owner.is_us());
+    let View { desired, observed, .. } = *view;
+    let ours = || all_hosts(observed).map(|(_, facts)| facts).filter(|facts| facts.owner.is_us());
     let latest = Facts::with_latest_keyring(ours())?;
     let rotation = latest.rotation;
     if let Some((key, present)) = desired.rotations.reconciled_with(rotation.newest) {
@@ -214,34 +238,37 @@ pub(super) fn prepare(view: &View) -> PhaseResult {
     if rotation.kms != KmsUse::None && desired.kms.is_none() {
         return Some(Next::Refuse(Refusal::NoKms));
     }
-    let is_alike = |it: &Facts| it.owner.is_us() && it.keys == latest.keys;
-    let hosts = view.names_of(|it| is_alike(it) && it.rotation != rotation);
-    if !hosts.is_empty() {
-        return Some(Next::Act(Step::ShareKeyring { hosts }));
+    let has_same_keys = |facts: &Facts| facts.owner.is_us() && facts.keys == latest.keys;
+    let behind = view.names_of(|facts| has_same_keys(facts) && facts.rotation != rotation);
+    if !behind.is_empty() {
+        return Some(Next::Act(Step::ShareKeyring { hosts: behind }));
     }
-    let is_new = !observed.is_known && observed.recovery.is_none() && !ours().any(|it| it.is_begun);
-    // A cluster that was created again from a snapshot may have the same generation as before, and Secrets of older keys.
-    let is_due = |it: &Facts| {
-        it.stores_plaintext
-            || it.had_other_etcd && rotation.rewrite == Rewrite::Done(desired.etcd.generation)
-    };
+    let is_new =
+        !observed.is_known && observed.recovery.is_none() && !ours().any(|facts| facts.is_begun);
     match rotation.next(desired) {
-        Some(_) if is_new => rotate(view, Phase::Create, is_alike),
-        Some(Phase::Add) => rotate(view, Phase::Add, is_alike),
-        // Reverting the file removes the only evidence, so the keyring records the rewrite first. An unreachable node must not
-        // delay the revert: it gets the keyring when it returns.
-        _ if rotation.rewrite != Rewrite::Pending && ours().any(is_due) => {
-            let (phase, hosts) = (Phase::RequireRewrite, view.names_of(is_alike));
-            (!hosts.is_empty()).then_some(Next::Act(Step::RotateKeys { phase, hosts }))
-        }
-        _ => None,
+        Some(_) if is_new => return rotate(view, Phase::Create, has_same_keys),
+        Some(Phase::Add) => return rotate(view, Phase::Add, has_same_keys),
+        _ => {}
     }
+    // A cluster that was created again from a snapshot may have the same generation as before, and Secrets of older keys.
+    let is_rewritten = rotation.rewrite == Rewrite::Done(desired.etcd.generation);
+    let needs_rewrite =
+        ours().any(|facts| facts.stores_plaintext || (facts.had_other_etcd && is_rewritten));
+    if !needs_rewrite || rotation.rewrite == Rewrite::Pending {
+        return None;
+    }
+    // Reverting the file removes the only evidence, so the keyring records the rewrite first. An unreachable node must not delay the
+    // revert: it gets the keyring when it returns.
+    let hosts = view.names_of(has_same_keys);
+    (!hosts.is_empty())
+        .then_some(Next::Act(Step::RotateKeys { phase: Phase::RequireRewrite, hosts }))
 }
 
 /// Returns the next rotation phase. Call it only when all nodes are ready with their keyring and the recovery bundle is up to date.
 pub(super) fn advance(view: &View) -> PhaseResult {
-    let latest = Facts::with_latest_keyring(view.seen().map(|it| it.1))?;
-    rotate(view, latest.rotation.next(view.desired)?, |it| it.keys == latest.keys)
+    let latest = Facts::with_latest_keyring(view.seen().map(|(_, facts)| facts))?;
+    let phase = latest.rotation.next(view.desired)?;
+    rotate(view, phase, |facts| facts.keys == latest.keys)
 }
 
 /// Returns the step for a phase. Refuses if a node is unreachable, because that node could fall two phases behind.
