@@ -7,6 +7,15 @@ use crate::Next;
 use crate::host::{MachineId, Owner};
 use crate::name::{Name, OnDestroy};
 
+/// The facts of each host, or `None` for a host that did not answer.
+type Hosts = BTreeMap<Name, Option<Facts>>;
+
+/// A host that answered.
+struct SeenHost<'a> {
+    name: &'a Name,
+    facts: &'a Facts,
+}
+
 /// Returns the next step towards a backup that runs on all configured hosts and on no others.
 ///
 /// # Guarantees
@@ -22,61 +31,56 @@ pub fn next(observed: &Observed) -> Next<Step, Refusal> {
     if let Some(refusal) = refuse(observed) {
         return Next::Refuse(refusal);
     }
-    let hosts_where = |matches: fn(&Facts) -> bool| -> Option<Vec<Name>> {
-        let names = seen(&observed.hosts).filter(|it| matches(it.1)).map(|it| it.0.clone());
-        Some(names.collect::<Vec<_>>()).filter(|it| !it.is_empty())
-    };
-    if let Some(hosts) = hosts_where(|it| it.owner == Owner::Unowned) {
-        return Next::Act(Step::TakeOwnership(hosts));
+    let hosts = &observed.hosts;
+    if let Some(unowned) = names_where(hosts, |facts| facts.owner == Owner::Unowned) {
+        return Next::Act(Step::TakeOwnership(unowned));
     }
-    if let Some(hosts) = hosts_where(|it| !it.is_written) {
-        return Next::Act(Step::Write(hosts));
+    if let Some(unwritten) = names_where(hosts, |facts| !facts.is_written) {
+        return Next::Act(Step::Write(unwritten));
     }
     if observed.needs_snapshot {
         return take(observed);
     }
-    if let Some(hosts) = hosts_where(|it| !it.runs && it.agent == Agent::Current) {
-        return Next::Act(Step::Start(hosts));
+    if let Some(stopped) = names_where(hosts, |facts| !facts.runs && facts.agent == Agent::Current)
+    {
+        return Next::Act(Step::Start(stopped));
     }
-    let outdated = seen(&observed.hosts).find(|it| it.1.agent == Agent::Outdated);
-    if let Some((host, _)) = outdated {
-        return Next::Act(Step::UpdateAgent(host.clone()));
+    if let Some(outdated) = seen(hosts).find(|host| host.facts.agent == Agent::Outdated) {
+        return Next::Act(Step::UpdateAgent(outdated.name.clone()));
     }
-    let former_hosts: Vec<_> = ours(&observed.former).cloned().collect();
-    if !former_hosts.is_empty() {
-        return Next::Act(Step::Decommission(former_hosts));
+    if let Some(former) = names_where(&observed.former, |facts| facts.owner.is_us()) {
+        return Next::Act(Step::Decommission(former));
     }
-    let can_repeat =
-        |it: &(&Name, &Facts)| observed.drills.failed.contains(it.0) && it.1.can_take_snapshot();
-    if let Some((host, _)) = seen(&observed.hosts).find(can_repeat) {
-        return Next::Act(Step::Drill { host: host.clone(), has_failed: true });
+    let to_repeat = seen(hosts)
+        .find(|host| observed.drills.failed.contains(host.name) && host.facts.can_take_snapshot());
+    if let Some(host) = to_repeat {
+        return Next::Act(Step::Drill { host: host.name.clone(), has_failed: true });
     }
     if observed.drills.is_requested {
         return take(observed);
     }
-    match hosts_where(|it| it.owner != Owner::Ours { is_current: true }) {
-        Some(hosts) => Next::Act(Step::Record(hosts)),
+    match names_where(hosts, |facts| facts.owner != Owner::Ours { is_current: true }) {
+        Some(unrecorded) => Next::Act(Step::Record(unrecorded)),
         None => Next::Done,
     }
 }
 
 /// Chooses a host for the requested snapshot or drill: one whose member is running and whose snapshot disk is not missing.
 fn take(observed: &Observed) -> Next<Step, Refusal> {
-    let members = || seen(&observed.hosts).filter(|it| it.1.has_member);
-    if let Some((host, _)) = members().find(|it| it.1.can_take_snapshot()) {
-        let (host, has_failed) = (host.clone(), observed.drills.failed.contains(host));
-        let is_drill = observed.drills.is_requested;
-        return Next::Act(if is_drill {
-            Step::Drill { host, has_failed }
-        } else {
-            Step::Take(host)
-        });
+    let members = || seen(&observed.hosts).filter(|host| host.facts.has_member);
+    if let Some(member) = members().find(|host| host.facts.can_take_snapshot()) {
+        let host = member.name.clone();
+        if observed.drills.is_requested {
+            let has_failed = observed.drills.failed.contains(&host);
+            return Next::Act(Step::Drill { host, has_failed });
+        }
+        return Next::Act(Step::Take(host));
     }
-    let missing = members().find_map(|(name, it)| Some((name.clone(), it.missing_disk.clone()?)));
-    Next::Refuse(match missing {
-        Some((name, disk)) => Refusal::DiskMissing { name, disk },
-        None => Refusal::NoMember,
-    })
+    let missing_disk = members().find_map(|host| {
+        let disk = host.facts.missing_disk.clone()?;
+        Some(Refusal::DiskMissing { name: host.name.clone(), disk })
+    });
+    Next::Refuse(missing_disk.unwrap_or(Refusal::NoMember))
 }
 
 /// Returns the next step towards removing the backup from all hosts.
@@ -86,89 +90,116 @@ fn take(observed: &Observed) -> Next<Step, Refusal> {
 /// - The planner is done only when every host that is not lost reports no trace of the backup. Anything that another resource owns
 ///   stays.
 pub fn leave(spec: &Leave, observed: &Observed) -> Next<Step, Refusal> {
-    let all = observed.hosts.iter().chain(&observed.former);
-    let is_awaited =
-        |(name, it): &(&Name, &Option<Facts>)| it.is_none() && !spec.lost_hosts.contains(*name);
-    let unreachable: Vec<_> = all.filter(is_awaited).map(|it| it.0.clone()).collect();
-    if !unreachable.is_empty() {
-        let lost_hosts = spec.lost_hosts.iter().chain(&unreachable).cloned().collect();
-        return Next::Refuse(Refusal::UnreachableAtDestroy { hosts: unreachable, lost_hosts });
+    let awaited: Vec<_> = unreachable(&observed.hosts)
+        .chain(unreachable(&observed.former))
+        .filter(|name| !spec.lost_hosts.contains(*name))
+        .cloned()
+        .collect();
+    if !awaited.is_empty() {
+        let lost_hosts = spec.lost_hosts.iter().chain(&awaited).cloned().collect();
+        return Next::Refuse(Refusal::UnreachableAtDestroy { hosts: awaited, lost_hosts });
     }
-    let hosts: Vec<_> = ours(&observed.hosts).chain(ours(&observed.former)).cloned().collect();
-    if hosts.is_empty() {
+    let ours: Vec<_> = seen(&observed.hosts)
+        .chain(seen(&observed.former))
+        .filter(|host| host.facts.owner.is_us())
+        .map(|host| host.name.clone())
+        .collect();
+    if ours.is_empty() {
         return Next::Done;
     }
-    Next::Act(Step::Destroy { hosts, purges: spec.on_destroy == OnDestroy::Purge })
+    Next::Act(Step::Destroy { hosts: ours, purges: spec.on_destroy == OnDestroy::Purge })
 }
 
 /// Applies the expected effect of a step to `observed`.
 pub fn predict(observed: &mut Observed, step: &Step) {
-    let on = |map: &mut BTreeMap<Name, Option<Facts>>, hosts: &[Name], change: fn(&mut Facts)| {
-        map.iter_mut()
-            .filter(|it| hosts.contains(it.0))
-            .filter_map(|it| it.1.as_mut())
-            .for_each(change);
-    };
-    let gone = |it: &mut Facts| (it.owner, it.is_written, it.runs) = (Owner::Unowned, false, false);
     match step {
         Step::TakeOwnership(names) => {
-            on(&mut observed.hosts, names, |it| it.owner = Owner::Unfinished);
+            update(&mut observed.hosts, names, |facts| facts.owner = Owner::Unfinished);
         }
-        Step::Write(names) => {
-            on(&mut observed.hosts, names, |it| (it.is_written, it.runs) = (true, false));
-        }
+        Step::Write(names) => update(&mut observed.hosts, names, |facts| {
+            facts.is_written = true;
+            facts.runs = false;
+        }),
         Step::Take(_) => observed.needs_snapshot = false,
         Step::Drill { host, .. } => {
-            (observed.needs_snapshot, observed.drills.is_requested) = (false, false);
+            observed.needs_snapshot = false;
+            observed.drills.is_requested = false;
             observed.drills.failed.remove(host);
         }
         Step::UpdateAgent(name) => {
-            let updated = |it: &mut Facts| (it.agent, it.runs) = (Agent::Current, true);
-            on(&mut observed.hosts, std::slice::from_ref(name), updated);
+            update(&mut observed.hosts, std::slice::from_ref(name), |facts| {
+                facts.agent = Agent::Current;
+                facts.runs = true;
+            });
         }
-        Step::Start(names) => on(&mut observed.hosts, names, |it| it.runs = true),
+        Step::Start(names) => update(&mut observed.hosts, names, |facts| facts.runs = true),
         Step::Record(names) => {
-            on(&mut observed.hosts, names, |it| it.owner = Owner::Ours { is_current: true });
+            update(&mut observed.hosts, names, |facts| {
+                facts.owner = Owner::Ours { is_current: true }
+            });
         }
-        Step::Decommission(names) => on(&mut observed.former, names, gone),
+        Step::Decommission(names) => update(&mut observed.former, names, remove_backup),
         Step::Destroy { hosts, .. } => {
-            on(&mut observed.hosts, hosts, gone);
-            on(&mut observed.former, hosts, gone);
+            update(&mut observed.hosts, hosts, remove_backup);
+            update(&mut observed.former, hosts, remove_backup);
         }
     }
 }
 
-fn refuse(observed: &Observed) -> Option<Refusal> {
-    let mut machines: BTreeMap<&MachineId, &Name> = BTreeMap::new();
-    for (name, facts) in seen(&observed.hosts) {
-        let name = name.clone();
-        match &facts.owner {
-            Owner::Foreign(owner) => {
-                return Some(Refusal::Foreign { name, owner: owner.clone() });
-            }
-            Owner::Newer(format) => return Some(Refusal::Newer { name, format: *format }),
-            Owner::Unowned if facts.foreign.is_some() => {
-                let path = facts.foreign.clone().unwrap_or_default();
-                return Some(Refusal::ForeignFile { name, path });
-            }
-            Owner::Unowned | Owner::Unfinished | Owner::Ours { .. } => {}
-        }
-        let (key, _) = observed.hosts.get_key_value(&name)?;
-        if let Some(other) = machines.insert(&facts.machine, key) {
-            return Some(Refusal::SameMachine { name, other: other.clone() });
+/// Changes the facts of the named hosts that answered.
+fn update(hosts: &mut Hosts, names: &[Name], change: fn(&mut Facts)) {
+    for name in names {
+        if let Some(Some(facts)) = hosts.get_mut(name) {
+            change(facts);
         }
     }
-    let unobserved: Vec<_> =
-        observed.hosts.iter().filter(|it| it.1.is_none()).map(|it| it.0.clone()).collect();
+}
+
+fn remove_backup(facts: &mut Facts) {
+    facts.owner = Owner::Unowned;
+    facts.is_written = false;
+    facts.runs = false;
+}
+
+/// Returns the first reason why no host may be changed.
+fn refuse(observed: &Observed) -> Option<Refusal> {
+    let mut machines: BTreeMap<&MachineId, &Name> = BTreeMap::new();
+    for SeenHost { name, facts } in seen(&observed.hosts) {
+        if let Some(refusal) = refuse_foreign(name, facts) {
+            return Some(refusal);
+        }
+        if let Some(other) = machines.insert(&facts.machine, name) {
+            return Some(Refusal::SameMachine { name: name.clone(), other: other.clone() });
+        }
+    }
+    let unobserved: Vec<_> = unreachable(&observed.hosts).cloned().collect();
     (!observed.is_known && !unobserved.is_empty()).then_some(Refusal::StateUnknown(unobserved))
 }
 
-fn seen(hosts: &BTreeMap<Name, Option<Facts>>) -> impl Iterator<Item = (&Name, &Facts)> {
-    hosts.iter().filter_map(|(name, it)| Some((name, it.as_ref()?)))
+/// Refuses a host whose backup or files this resource must not overwrite.
+fn refuse_foreign(name: &Name, facts: &Facts) -> Option<Refusal> {
+    let name = name.clone();
+    match &facts.owner {
+        Owner::Foreign(owner) => Some(Refusal::Foreign { name, owner: owner.clone() }),
+        Owner::Newer(format) => Some(Refusal::Newer { name, format: *format }),
+        Owner::Unowned => facts.foreign.clone().map(|path| Refusal::ForeignFile { name, path }),
+        Owner::Unfinished | Owner::Ours { .. } => None,
+    }
 }
 
-fn ours(hosts: &BTreeMap<Name, Option<Facts>>) -> impl Iterator<Item = &Name> {
-    seen(hosts).filter(|it| it.1.owner.is_us()).map(|it| it.0)
+fn seen(hosts: &Hosts) -> impl Iterator<Item = SeenHost<'_>> {
+    hosts.iter().filter_map(|(name, facts)| Some(SeenHost { name, facts: facts.as_ref()? }))
+}
+
+fn unreachable(hosts: &Hosts) -> impl Iterator<Item = &Name> {
+    hosts.iter().filter(|(_, facts)| facts.is_none()).map(|(name, _)| name)
+}
+
+/// Returns the names of the hosts that answered and match, or `None` if there are none.
+fn names_where(hosts: &Hosts, matches: fn(&Facts) -> bool) -> Option<Vec<Name>> {
+    let names: Vec<_> =
+        seen(hosts).filter(|host| matches(host.facts)).map(|host| host.name.clone()).collect();
+    (!names.is_empty()).then_some(names)
 }
 
 #[cfg(test)]

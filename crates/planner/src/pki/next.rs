@@ -7,6 +7,20 @@ use super::{Certificate, Profile, Reason, due};
 use crate::Next;
 use crate::health::Finding;
 
+/// A configured host that answered.
+struct SeenHost<'a> {
+    name: &'a str,
+    spec: &'a Spec,
+    seen: &'a Seen,
+}
+
+/// The CA that all hosts agree on.
+struct Ca<'a> {
+    /// The first host that has both the CA's key and its certificate.
+    holder: &'a str,
+    certificate: &'a Certificate,
+}
+
 /// Returns the next step: the CA comes first, then keys, then certificates.
 ///
 /// # Guarantees
@@ -22,13 +36,13 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
 /// Returns the differences on the hosts that answered, such as "a: server certificate expires on 2027-02-03". `title` names the CA, as in
 /// "the front proxy CA".
 pub fn drift(desired: &Desired, observed: &Observed, title: &str) -> Vec<Finding> {
-    let ca = match ca(desired, observed) {
-        Ok(Some((_, ca))) => ca,
+    let ca = match find_ca(desired, observed) {
+        Ok(Some(ca)) => ca.certificate,
         Ok(None) => return vec![Finding::new(format!("{title} is missing"))],
         Err(refusal) => return vec![Finding::new(format!("{title} cannot be used: {refusal}"))],
     };
     let mut found = Vec::new();
-    for (host, spec, seen) in specified(desired, observed) {
+    for SeenHost { name: host, spec, seen } in seen_hosts(desired, observed) {
         if !has_ca(spec, seen) {
             // A host that only trusts the CA has another copy during each phase of a rotation, until an apply has reached it.
             let text = if spec.holds_ca {
@@ -56,102 +70,117 @@ pub fn drift(desired: &Desired, observed: &Observed, title: &str) -> Vec<Finding
 }
 
 fn plan(desired: &Desired, observed: &Observed) -> Result<Next<Step, Refusal>, Refusal> {
-    let Some((holder, ca)) = ca(desired, observed)? else {
-        let mut holders = desired.hosts().iter().filter(|it| it.1.holds_ca);
-        let on = holders.next().map(|it| it.0.clone()).unwrap_or_default();
+    let Some(ca) = find_ca(desired, observed)? else {
+        let holder = desired.hosts().iter().find(|(_, spec)| spec.holds_ca);
+        let on = holder.map(|(host, _)| host.clone()).unwrap_or_default();
         return Ok(Next::Act(Step::MakeCa { on }));
     };
-    if ca.not_after <= observed.now {
-        return Err(Refusal::Expired(ca.not_after.date()));
+    if ca.certificate.not_after <= observed.now {
+        return Err(Refusal::Expired(ca.certificate.not_after.date()));
     }
-    if observed.now < ca.not_before {
-        return Err(Refusal::NotYetValid(ca.not_before.date()));
+    if observed.now < ca.certificate.not_before {
+        return Err(Refusal::NotYetValid(ca.certificate.not_before.date()));
     }
-    let lacking = |holds: bool| {
-        let lack = specified(desired, observed)
-            .filter(|(_, spec, seen)| spec.holds_ca == holds && !has_ca(spec, seen));
-        lack.map(|it| it.0.to_owned()).collect::<Vec<_>>()
-    };
-    let from = || holder.to_owned();
-    let to = lacking(true);
-    if !to.is_empty() {
-        return Ok(Next::Act(Step::CopyCa { from: from(), to }));
+    if let Some(step) = distribute_ca(desired, observed, &ca) {
+        return Ok(Next::Act(step));
     }
-    let to = lacking(false);
-    if !to.is_empty() {
-        return Ok(Next::Act(Step::Trust { from: from(), to }));
+    if let Some(step) = issue_leaves(desired, observed, &ca)? {
+        return Ok(Next::Act(step));
     }
-    let unobserved = unobserved(desired, observed);
-    let mut keys = Vec::new();
-    let mut leaves = Vec::new();
-    for (host, spec, seen) in specified(desired, observed) {
-        for (name, profile) in &spec.leaves {
-            let (pair, named) =
-                (leaf(seen, name), Leaf { host: host.to_owned(), name: name.clone() });
-            match &pair.key {
-                Found::Absent => keys.push(named),
-                Found::Broken(why) => return Err(unreadable(host, &format!("{name} key"), why)),
-                Found::Is(_) => match reason(profile, &pair, ca, observed) {
-                    None => {}
-                    // While some hosts are unobserved, the CA that was found may be the foreign one, and the leaf may be right.
-                    Some(Reason::OtherCa) if !unobserved.is_empty() => {
-                        return Err(Refusal::ForeignCa { leaf: named, unobserved });
-                    }
-                    Some(_) => leaves.push(named),
-                },
-            }
-        }
-    }
-    if !keys.is_empty() {
-        return Ok(Next::Act(Step::MakeKeys(keys)));
-    }
-    if !leaves.is_empty() {
-        return Ok(Next::Act(Step::IssueCertificates { by: from(), leaves }));
-    }
-    let awaited: Vec<_> =
-        unobserved.into_iter().filter(|it| desired.hosts().contains_key(it)).collect();
+    let mut awaited = unobserved(desired, observed);
+    awaited.retain(|host| desired.hosts().contains_key(host));
     if awaited.is_empty() {
         return Ok(Next::Done);
     }
     Ok(Next::Wait(format!("{} to answer", awaited.join(", "))))
 }
 
-/// Returns the first host that has both the CA's key and its certificate, and that certificate. Refuses if hosts have different CAs.
-/// Returns `None` only if it is certain that no CA exists.
-fn ca<'a>(
-    desired: &'a Desired,
-    observed: &'a Observed,
-) -> Result<Option<(&'a str, &'a Certificate)>, Refusal> {
-    let all = || observed.hosts.iter().filter_map(|(host, seen)| Some((host, seen.as_ref()?)));
-    for (host, seen) in all() {
-        if let Found::Broken(why) = &seen.ca.key {
+/// Returns the step that copies the CA to the hosts that must hold it, or else its certificate to the hosts that must trust it.
+fn distribute_ca(desired: &Desired, observed: &Observed, ca: &Ca) -> Option<Step> {
+    let mut must_hold = Vec::new();
+    let mut must_trust = Vec::new();
+    for host in seen_hosts(desired, observed).filter(|host| !has_ca(host.spec, host.seen)) {
+        if host.spec.holds_ca {
+            must_hold.push(host.name.to_owned());
+        } else {
+            must_trust.push(host.name.to_owned());
+        }
+    }
+    let from = ca.holder.to_owned();
+    if !must_hold.is_empty() {
+        return Some(Step::CopyCa { from, to: must_hold });
+    }
+    (!must_trust.is_empty()).then_some(Step::Trust { from, to: must_trust })
+}
+
+/// Returns the step that generates the missing keys, or else the step that issues the certificates that are due.
+fn issue_leaves(desired: &Desired, observed: &Observed, ca: &Ca) -> Result<Option<Step>, Refusal> {
+    let unobserved = unobserved(desired, observed);
+    let mut without_key = Vec::new();
+    let mut to_issue = Vec::new();
+    for host in seen_hosts(desired, observed) {
+        for (name, profile) in &host.spec.leaves {
+            let pair = leaf(host.seen, name);
+            let leaf = Leaf { host: host.name.to_owned(), name: name.clone() };
+            match &pair.key {
+                Found::Absent => without_key.push(leaf),
+                Found::Broken(why) => {
+                    return Err(unreadable(host.name, &format!("{name} key"), why));
+                }
+                Found::Is(_) => match reason(profile, &pair, ca.certificate, observed) {
+                    None => {}
+                    // While some hosts are unobserved, the CA that was found may be the foreign one, and the leaf may be right.
+                    Some(Reason::OtherCa) if !unobserved.is_empty() => {
+                        return Err(Refusal::ForeignCa { leaf, unobserved });
+                    }
+                    Some(_) => to_issue.push(leaf),
+                },
+            }
+        }
+    }
+    if !without_key.is_empty() {
+        return Ok(Some(Step::MakeKeys(without_key)));
+    }
+    let by = ca.holder.to_owned();
+    Ok((!to_issue.is_empty()).then_some(Step::IssueCertificates { by, leaves: to_issue }))
+}
+
+/// Finds the CA. Refuses if hosts have different CAs. Returns `None` only if it is certain that no CA exists.
+fn find_ca<'a>(desired: &Desired, observed: &'a Observed) -> Result<Option<Ca<'a>>, Refusal> {
+    let copies =
+        || observed.hosts.iter().filter_map(|(host, seen)| Some((host, &seen.as_ref()?.ca)));
+    for (host, copy) in copies() {
+        if let Found::Broken(why) = &copy.key {
             return Err(unreadable(host, "CA key", why));
         }
-        if let Found::Broken(why) = &seen.ca.certificate {
+        if let Found::Broken(why) = &copy.certificate {
             return Err(unreadable(host, "CA certificate", why));
         }
     }
-    let mut whole = all().filter_map(|(host, seen)| match &seen.ca {
-        Pair { key: Found::Is(key), certificate: Found::Is(it) } => Some((host, key, it)),
+    let complete = copies().find_map(|(host, copy)| match copy {
+        Pair { key: Found::Is(key), certificate: Found::Is(certificate) } => {
+            Some((host, key, certificate))
+        }
         _ => None,
     });
-    let Some((holder, key, ca)) = whole.next() else {
+    let Some((holder, key, certificate)) = complete else {
         return verify_no_ca_exists(desired, observed).map(|()| None);
     };
-    if ca.public_key != *key {
+    if certificate.public_key != *key {
         return Err(Refusal::CaKeyMismatch(holder.clone()));
     }
-    if !ca.is_ca {
+    if !certificate.is_ca {
         return Err(Refusal::NoCa(holder.clone()));
     }
-    for (host, seen) in all() {
-        let is_other_key = matches!(&seen.ca.key, Found::Is(it) if *it != ca.public_key);
-        let is_other = matches!(&seen.ca.certificate, Found::Is(it) if it != ca);
-        if is_other_key || is_other {
+    for (host, copy) in copies() {
+        let has_other_key = matches!(&copy.key, Found::Is(other) if other != key);
+        let has_other_certificate =
+            matches!(&copy.certificate, Found::Is(other) if other != certificate);
+        if has_other_key || has_other_certificate {
             return Err(Refusal::Differ { host: host.clone(), other: holder.clone() });
         }
     }
-    Ok(Some((holder, ca)))
+    Ok(Some(Ca { holder, certificate }))
 }
 
 /// Verifies that no host has a CA key, a CA certificate or a leaf certificate.
@@ -162,7 +191,7 @@ fn verify_no_ca_exists(desired: &Desired, observed: &Observed) -> Result<(), Ref
     }
     for (host, seen) in &observed.hosts {
         let Some(seen) = seen else { continue };
-        let certified = seen.leaves.iter().find(|it| it.1.certificate != Found::Absent);
+        let certified = seen.leaves.iter().find(|(_, pair)| pair.certificate != Found::Absent);
         let what = match (&seen.ca, certified) {
             (Pair { key: Found::Absent, certificate: Found::Absent }, None) => continue,
             (Pair { key: Found::Absent, certificate: Found::Absent }, Some((name, _))) => {
@@ -183,16 +212,17 @@ fn seen<'a>(observed: &'a Observed, host: &str) -> Option<&'a Seen> {
 /// Returns the hosts that did not answer, including those that are no longer configured.
 fn unobserved(desired: &Desired, observed: &Observed) -> Vec<String> {
     let all: BTreeSet<_> = desired.hosts().keys().chain(observed.hosts.keys()).collect();
-    all.into_iter().filter(|it| seen(observed, it).is_none()).cloned().collect()
+    all.into_iter().filter(|host| seen(observed, host).is_none()).cloned().collect()
 }
 
-/// Returns the configured hosts that answered.
-fn specified<'a>(
+fn seen_hosts<'a>(
     desired: &'a Desired,
     observed: &'a Observed,
-) -> impl Iterator<Item = (&'a str, &'a Spec, &'a Seen)> {
-    let hosts = desired.hosts().iter();
-    hosts.filter_map(|(host, spec)| Some((host.as_str(), spec, seen(observed, host)?)))
+) -> impl Iterator<Item = SeenHost<'a>> {
+    desired
+        .hosts()
+        .iter()
+        .filter_map(|(name, spec)| Some(SeenHost { name, spec, seen: seen(observed, name)? }))
 }
 
 fn leaf(seen: &Seen, name: &str) -> Pair {
