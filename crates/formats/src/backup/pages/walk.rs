@@ -5,7 +5,7 @@ use super::run::{Content, Run};
 use super::{Damage, Number, Source};
 
 /// Maximum depth of a tree with 64-bit page numbers and at least two keys per page.
-const DEEPEST: usize = 64;
+const MAX_DEPTH: usize = 64;
 /// Size of the header in a bucket's value, before any inline page: the root page number and a sequence counter.
 const BUCKET_HEAD: u64 = 16;
 /// Maximum size of a value that is loaded into memory. By default etcd accepts requests of up to 1.5 MiB (`DefaultMaxRequestBytes`).
@@ -53,7 +53,8 @@ impl<S: Source> Leaf<'_, S> {
             return Err(Damage::Page(self.page(), "has a value where a bucket is expected"));
         }
         let root = u64_at(&self.run.bytes(self.at, 8)?, 0);
-        let (offset, size) = (self.run.offset(self.at + BUCKET_HEAD), self.size - BUCKET_HEAD);
+        let offset = self.run.offset(self.at + BUCKET_HEAD);
+        let size = self.size - BUCKET_HEAD;
         let bucket = match root {
             0 => Bucket::Inside { number: self.page(), offset, size },
             _ if size == 0 => Bucket::Root(root),
@@ -82,75 +83,98 @@ impl Bucket {
             Self::Root(root) => walk.tree(root, visit),
             Self::Inside { number, offset, size } => {
                 let run = Run::inside(walk.source, number, offset, size)?;
-                leaves(&run, (None, None), visit)
+                visit_leaves(&run, KeyRange::ALL, visit)
             }
         }
     }
 }
 
-/// State of a traversal, with a bitmap of the visited pages.
+/// State of a traversal.
 pub(super) struct Walk<'a, S> {
     source: &'a S,
     meta: Meta,
-    met: Vec<u64>,
+    /// One bit for each page.
+    visited: Vec<u64>,
 }
 
-/// Key range of a page: the inclusive lower bound and the exclusive upper bound.
-type Bounds<'b> = (Option<&'b [u8]>, Option<&'b [u8]>);
+/// The keys that a page may contain. `None` means no limit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct KeyRange<'k> {
+    /// The inclusive lower bound.
+    start: Option<&'k [u8]>,
+    /// The exclusive upper bound.
+    end: Option<&'k [u8]>,
+}
+
+impl KeyRange<'_> {
+    /// The range of a root page.
+    const ALL: Self = Self { start: None, end: None };
+
+    fn contains(self, key: &[u8]) -> bool {
+        self.start.is_none_or(|start| start <= key) && self.end.is_none_or(|end| key < end)
+    }
+}
+
+/// An element of a branch page.
+struct Child {
+    /// The lowest key that the child may contain.
+    key: Vec<u8>,
+    page: Number,
+}
 
 impl<'a, S: Source> Walk<'a, S> {
     pub(super) fn new(source: &'a S, meta: Meta) -> Self {
         let words = usize::try_from(meta.high.div_ceil(64)).unwrap_or(usize::MAX);
-        Self { source, meta, met: vec![0; words] }
+        Self { source, meta, visited: vec![0; words] }
     }
 
     /// Visits every leaf of a tree in the order of the keys.
     pub(super) fn tree(&mut self, root: Number, visit: &mut Visit<'_, S>) -> Result<(), Damage> {
-        self.below(root, (None, None), DEEPEST, visit)
+        self.subtree(root, KeyRange::ALL, MAX_DEPTH, visit)
     }
 
-    fn below(
+    /// Checks a page and all pages below it, and visits their leaves.
+    fn subtree(
         &mut self,
         number: Number,
-        bounds: Bounds<'_>,
-        depth: usize,
+        range: KeyRange<'_>,
+        levels_left: usize,
         visit: &mut Visit<'_, S>,
     ) -> Result<(), Damage> {
         let damage = |why| Err(Damage::Page(number, why));
-        let Some(depth) = depth.checked_sub(1) else {
+        let Some(levels_below) = levels_left.checked_sub(1) else {
             return damage("exceeds the maximum tree depth");
         };
         if number < 2 || self.meta.high <= number {
             return damage("is referenced by a tree, but is outside the range of data pages");
         }
         let run = Run::read(self.source, self.meta, number)?;
-        if run.count() == 0 && (run.is_branch() || bounds != (None, None)) {
+        if run.count() == 0 && (run.is_branch() || range != KeyRange::ALL) {
             return damage("is empty, but is not a root leaf");
         }
-        for it in number..=number + run.more {
-            self.mark_seen(it)?;
+        for page in number..=number + run.more {
+            self.mark_visited(page)?;
         }
         if !run.is_branch() {
-            return leaves(&run, bounds, visit);
+            return visit_leaves(&run, range, visit);
         }
+        // The range of each child ends at the key of the next one.
         let mut current = child(&run, 0)?;
-        inside(&run, &current.0, bounds, None)?;
-        for index in 1..=run.count() {
-            let next = if index < run.count() { Some(child(&run, index)?) } else { None };
-            if let Some((key, _)) = &next {
-                inside(&run, key, bounds, Some(&current.0))?;
-            }
-            let until = next.as_ref().map(|it| it.0.as_slice()).or(bounds.1);
-            self.below(current.1, (Some(&current.0), until), depth, visit)?;
-            let Some(next) = next else { break };
+        check_order(&run, &current.key, range, None)?;
+        for index in 1..run.count() {
+            let next = child(&run, index)?;
+            check_order(&run, &next.key, range, Some(&current.key))?;
+            let child_range = KeyRange { start: Some(&current.key), end: Some(&next.key) };
+            self.subtree(current.page, child_range, levels_below, visit)?;
             current = next;
         }
-        Ok(())
+        let last_range = KeyRange { start: Some(&current.key), end: range.end };
+        self.subtree(current.page, last_range, levels_below, visit)
     }
 
-    fn mark_seen(&mut self, number: Number) -> Result<(), Damage> {
+    fn mark_visited(&mut self, number: Number) -> Result<(), Damage> {
         let bit = 1 << (number % 64);
-        let word = usize::try_from(number / 64).ok().and_then(|it| self.met.get_mut(it));
+        let word = usize::try_from(number / 64).ok().and_then(|index| self.visited.get_mut(index));
         match word {
             Some(word) if *word & bit == 0 => {
                 *word |= bit;
@@ -161,39 +185,38 @@ impl<'a, S: Source> Walk<'a, S> {
     }
 }
 
-fn child<S: Source>(run: &Run<'_, S>, index: u64) -> Result<(Vec<u8>, Number), Damage> {
+fn child<S: Source>(run: &Run<'_, S>, index: u64) -> Result<Child, Damage> {
     match run.get(index)? {
-        (key, Content::Below(number)) => Ok((key, number)),
+        (key, Content::Below(page)) => Ok(Child { key, page }),
         (_, Content::Value { .. }) => Err(Damage::Page(run.number, "is not a branch")),
     }
 }
 
-fn leaves<S: Source>(
+fn visit_leaves<S: Source>(
     run: &Run<'_, S>,
-    bounds: Bounds<'_>,
+    range: KeyRange<'_>,
     visit: &mut Visit<'_, S>,
 ) -> Result<(), Damage> {
-    let mut before: Option<Vec<u8>> = None;
+    let mut previous: Option<Vec<u8>> = None;
     for index in 0..run.count() {
         let (key, Content::Value { at, size, is_bucket }) = run.get(index)? else {
             return Err(Damage::Page(run.number, "is not a leaf"));
         };
-        inside(run, &key, bounds, before.as_deref())?;
+        check_order(run, &key, range, previous.as_deref())?;
         visit(&Leaf { run, key: &key, at, size, is_bucket })?;
-        before = Some(key);
+        previous = Some(key);
     }
     Ok(())
 }
 
-/// Checks that a key is greater than the previous key and within the bounds.
-fn inside<S>(
+/// Checks that a key is greater than the previous key and within the range.
+fn check_order<S>(
     run: &Run<'_, S>,
     key: &[u8],
-    bounds: Bounds<'_>,
-    before: Option<&[u8]>,
+    range: KeyRange<'_>,
+    previous: Option<&[u8]>,
 ) -> Result<(), Damage> {
-    let is_late = bounds.0.is_none_or(|it| it <= key) && before.is_none_or(|it| it < key);
-    if is_late && bounds.1.is_none_or(|it| key < it) {
+    if range.contains(key) && previous.is_none_or(|previous| previous < key) {
         return Ok(());
     }
     Err(Damage::Page(run.number, "has keys out of order"))
