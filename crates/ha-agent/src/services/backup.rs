@@ -11,11 +11,13 @@ use tokio::time::sleep;
 
 use super::daemon;
 use crate::error::{AgentError, chain};
+use crate::host::backup::blocking;
 use crate::host::backup::drill;
+use crate::host::backup::member::{past, read_cover};
 use crate::host::backup::report::Reporter;
 use crate::host::backup::snapshot_dir::SnapshotDir;
 use crate::host::backup::store::Brought;
-use crate::host::backup::take::{Outcome, blocking, past, read_cover, take};
+use crate::host::backup::take::{Outcome, take};
 use crate::host::backup::upload::upload;
 use crate::host::files::path_handle::{HostPath, Root};
 use crate::host::log::log;
@@ -37,14 +39,34 @@ struct BackupLoop<'a> {
     schedule: &'a Schedule,
     /// The time up to which all slots have a snapshot, or need nothing more from this host.
     covered: Option<UnixSeconds>,
-    /// The time of the next upload attempt, and the delay to apply if that attempt fails too.
-    again: Option<(UnixSeconds, Duration)>,
+    /// The next upload attempt, if the last one has failed.
+    retry: Option<Retry>,
     /// The time in nanoseconds at which the snapshot began that is uploaded next.
     began: Option<i64>,
     /// The time since which etcd has not answered.
     unreachable_since: Option<UnixSeconds>,
     /// The last logged error, kept so that a repeated error is logged once.
-    printed: String,
+    logged: String,
+}
+
+/// The next attempt after a failed upload.
+#[derive(Clone, Copy)]
+struct Retry {
+    at: UnixSeconds,
+    /// The delay to apply if this attempt fails too.
+    next_delay: Duration,
+}
+
+impl Retry {
+    /// Schedules the attempt after one that has just failed. `failed` is `None` if that was the first attempt.
+    fn after(failed: Option<Self>) -> Self {
+        let delay = failed.map_or(PAUSE, |retry| retry.next_delay);
+        let seconds = i64::try_from(delay.as_secs()).unwrap_or(UnixSeconds::MAX);
+        Self {
+            at: clock::seconds().saturating_add(seconds),
+            next_delay: MAX_RETRY_DELAY.min(delay * 2),
+        }
+    }
 }
 
 /// Runs the backup service until the process is terminated.
@@ -59,10 +81,10 @@ pub(crate) fn stay(args: &BackupDaemon) -> io::Result<()> {
         settings: &settings,
         schedule: &schedule,
         covered: None,
-        again: None,
+        retry: None,
         began: None,
         unreachable_since: None,
-        printed: String::new(),
+        logged: String::new(),
     };
     // An interrupted snapshot leaves a temporary file, which the next snapshot removes.
     daemon::run(&AgentService::BACKUP, live(backup_loop))
@@ -89,11 +111,11 @@ impl<'a> BackupLoop<'a> {
 
     /// Uploads pending snapshots and takes a snapshot if one is due. Returns the time to sleep until the next iteration.
     async fn step(&mut self) -> Duration {
-        let brought = Box::pin(self.upload()).await;
+        let is_uploaded = Box::pin(self.upload()).await;
         let due = match slot_decision(self.schedule, self.covered, None, clock::seconds()) {
             SlotDecision::Wait(at) => {
                 // etcd is not contacted while no slot can be due, except to see if a later snapshot has made a failure obsolete.
-                if brought.is_ok() && self.reporter().activity().await.snapshot_failure.is_some() {
+                if is_uploaded && self.reporter().activity().await.snapshot_failure.is_some() {
                     let _ = self.observe().await;
                 }
                 at
@@ -102,29 +124,33 @@ impl<'a> BackupLoop<'a> {
                 Ok(Some(at)) => at,
                 Ok(None) => return Duration::ZERO,
                 Err(error) => {
-                    self.complain(&error);
+                    self.log_once(&error);
                     return PAUSE;
                 }
             },
         };
-        if brought.is_ok() {
-            self.printed.clear();
+        if is_uploaded {
+            self.logged.clear();
         }
-        let again = self.again.map_or(UnixSeconds::MAX, |it| it.0);
-        let left = u64::try_from(due.min(again).saturating_sub(clock::seconds()));
+        let wake_at = self.retry.map_or(due, |retry| due.min(retry.at));
+        let left = u64::try_from(wake_at.saturating_sub(clock::seconds()));
         Duration::from_secs(left.unwrap_or_default()).clamp(Duration::from_millis(200), MAX_SLEEP)
     }
 
-    /// Uploads pending snapshots to the store, unless the delay after a failed upload has not yet elapsed.
-    async fn upload(&mut self) -> Result<(), ()> {
+    /// Uploads pending snapshots to the store, unless the delay after a failed upload has not yet elapsed. Returns false if a failed
+    /// upload is still outstanding.
+    async fn upload(&mut self) -> bool {
         let began = self.began.take().unwrap_or_else(clock::now);
-        let is_early = past(self.again.map(|it| it.0)).is_some_and(|it| clock::seconds() < it);
-        if self.settings.store.is_none() || is_early {
-            return if is_early { Err(()) } else { Ok(()) };
+        let retry_at = past(self.retry.map(|retry| retry.at));
+        if retry_at.is_some_and(|at| clock::seconds() < at) {
+            return false;
+        }
+        if self.settings.store.is_none() {
+            return true;
         }
         match upload(self.root, self.settings, self.schedule).await {
             Ok(uploaded) => {
-                self.again = None;
+                self.retry = None;
                 match uploaded.into_iter().next() {
                     Some((newest, Brought::Stored(name))) => {
                         self.reporter().snapshot_stored(&Manifest { name, ..newest }, began).await;
@@ -134,16 +160,13 @@ impl<'a> BackupLoop<'a> {
                     }
                     None => {}
                 }
-                Ok(())
+                true
             }
             Err(error) => {
-                self.complain(&error);
+                self.log_once(&error);
                 self.reporter().snapshot_failed(&chain(&error)).await;
-                let pause = self.again.map_or(PAUSE, |it| it.1);
-                let seconds = i64::try_from(pause.as_secs()).unwrap_or(UnixSeconds::MAX);
-                let at = clock::seconds().saturating_add(seconds);
-                self.again = Some((at, MAX_RETRY_DELAY.min(pause * 2)));
-                Err(())
+                self.retry = Some(Retry::after(self.retry));
+                false
             }
         }
     }
@@ -154,8 +177,8 @@ impl<'a> BackupLoop<'a> {
         self.unreachable_since = None;
         self.covered = past(self.covered).max(covered);
         // While this host's uploads fail, the snapshots of other hosts do not make that failure obsolete.
-        self.reporter().cluster_answered(covered, self.again.is_some()).await;
-        Ok(status.header.map(|it| it.member_id) == Some(status.leader))
+        self.reporter().cluster_answered(covered, self.retry.is_some()).await;
+        Ok(status.header.map(|header| header.member_id) == Some(status.leader))
     }
 
     /// Takes the snapshot of the due slot if it is this host's turn. Returns the time at which to check again, or `None` once this host
@@ -165,8 +188,9 @@ impl<'a> BackupLoop<'a> {
             Ok(is_leader) => is_leader,
             Err(error) => {
                 let now = clock::seconds();
-                self.unreachable_since = past(self.unreachable_since);
-                if *self.unreachable_since.get_or_insert(now) + MEMBER_GRACE <= now {
+                let since = past(self.unreachable_since).unwrap_or(now);
+                self.unreachable_since = Some(since);
+                if since + MEMBER_GRACE <= now {
                     self.reporter().cluster_unreachable(&chain(&error)).await;
                 }
                 return Err(error);
@@ -187,46 +211,49 @@ impl<'a> BackupLoop<'a> {
     }
 
     async fn take_slot(&mut self, slot: UnixSeconds) -> Result<(), AgentError> {
-        if self.has_waiting(slot).await? {
+        if self.awaits_upload(slot).await? {
             return Ok(());
         }
         let began = clock::now();
-        let Outcome::Stored(it) = take(self.root, self.settings, self.schedule, Some(slot)).await?
-        else {
+        let outcome = take(self.root, self.settings, self.schedule, Some(slot)).await?;
+        let Outcome::Stored(manifest) = outcome else {
             log("another host has already taken this scheduled snapshot");
             self.reporter().snapshot_duplicated(slot).await;
             return Ok(());
         };
-        log(&format!("saved snapshot {}: {} bytes, revision {}", it.name, it.size, it.revision));
+        let Manifest { name, size, revision, .. } = &*manifest;
+        log(&format!("saved snapshot {name}: {size} bytes, revision {revision}"));
         if self.settings.store.is_some() {
             self.began = Some(began);
         } else {
-            self.reporter().snapshot_stored(&it, began).await;
+            self.reporter().snapshot_stored(&manifest, began).await;
         }
         Ok(())
     }
 
-    /// Returns true if a snapshot of the slot `of` already awaits upload, having been taken before the service restarted.
-    async fn has_waiting(&self, of: UnixSeconds) -> Result<bool, AgentError> {
+    /// Returns true if a snapshot of `slot` already awaits upload, having been taken before the service restarted.
+    async fn awaits_upload(&self, slot: UnixSeconds) -> Result<bool, AgentError> {
         if self.settings.store.is_none() {
             return Ok(false);
         }
-        let (root, path) =
-            (Arc::clone(self.root), HostPath::parse(self.settings.directory.as_bytes())?);
+        let root = Arc::clone(self.root);
+        let path = HostPath::parse(self.settings.directory.as_bytes())?;
         let settings = self.settings.clone();
         blocking(move || {
             let Some(on_disk) = SnapshotDir::open(&root, &path)? else { return Ok(false) };
             let all = on_disk.list(&root, settings.selection())?;
-            Ok(all.iter().any(|found| found.manifest.as_ref().is_ok_and(|it| it.slot == Some(of))))
+            Ok(all.iter().any(|found| {
+                found.manifest.as_ref().is_ok_and(|manifest| manifest.slot == Some(slot))
+            }))
         })
         .await
     }
 
-    fn complain(&mut self, error: &AgentError) {
+    fn log_once(&mut self, error: &AgentError) {
         let text = chain(error);
-        if text != self.printed {
+        if text != self.logged {
             log(&text);
-            self.printed = text;
+            self.logged = text;
         }
     }
 }

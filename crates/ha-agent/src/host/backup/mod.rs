@@ -4,12 +4,13 @@
 //! member to disk, `encoding` compresses and encrypts it, and `upload` copies it to the store (an S3 bucket), if one is configured.
 //! `drill` restores a snapshot into a temporary etcd. `report` records the results, writes the metrics and runs the failure command.
 //! `snapshot_dir` manages the local directory and `store` the snapshots in the bucket. `objects` is the S3 client, `parts`
-//! uploads the data, and `s3_error` interprets errors. `server::backup` has the client's calls.
+//! uploads the data, `member` asks etcd, and `s3_error` interprets errors. `server::backup` has the client's calls.
 
 pub(crate) mod drill;
 mod encoding;
 #[cfg(test)]
 pub(crate) mod fake_bucket;
+pub(crate) mod member;
 mod objects;
 pub(crate) mod partial_file;
 mod parts;
@@ -22,4 +23,14 @@ pub(crate) mod store;
 pub(crate) mod take;
 pub(crate) mod upload;
 
+use tokio::task::spawn_blocking;
+
 pub(crate) use self::encoding::Hashing;
+use crate::error::AgentError;
+
+/// Runs `work` on a thread that may block.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, AgentError> + Send + 'static,
+) -> Result<T, AgentError> {
+    spawn_blocking(work).await.map_err(AgentError::failed("complete a background task"))?
+}

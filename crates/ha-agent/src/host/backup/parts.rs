@@ -15,8 +15,8 @@ use object_store::{Error, MultipartId, ObjectStoreExt as _};
 use sha256::{Sha256, hex};
 use tokio::time::timeout;
 
+use super::blocking;
 use super::objects::{Objects, STALL, failed};
-use super::take::blocking;
 use crate::error::AgentError;
 use crate::host::transfer::Transfer;
 

@@ -12,7 +12,7 @@ use formats::backup::{
 };
 use rustix::fs::{FlockOperation, Mode, flock};
 
-use super::take::blocking;
+use super::blocking;
 use crate::error::{AgentError, chain};
 use crate::host::files::owner::Owner;
 use crate::host::files::path_handle::{HostPath, PathHandle, Root};
@@ -38,7 +38,8 @@ pub(crate) struct Reporter<'a> {
 impl Reporter<'_> {
     /// Returns the recorded activity, which is empty if it cannot be read.
     pub(crate) async fn activity(self) -> Activity {
-        let (root, settings) = (Arc::clone(self.root), self.settings.clone());
+        let root = Arc::clone(self.root);
+        let settings = self.settings.clone();
         let load = move || Ok(read(&root.handle(&path_of(&settings)?)?, &settings));
         blocking(load).await.unwrap_or_default()
     }
@@ -46,13 +47,16 @@ impl Reporter<'_> {
     /// Writes the metrics, and starts or ends the schedule of drills.
     pub(crate) async fn service_started(self) {
         let has_drills = self.settings.drill.is_some();
-        self.record(move |it| {
+        self.record(move |activity| {
             if has_drills {
                 // A clock that was ahead must not suspend the drills.
                 let now = clock::seconds();
-                it.drilled_until = Some(it.drilled_until.map_or(now, |done| done.min(now)));
+                activity.drilled_until =
+                    Some(activity.drilled_until.map_or(now, |done| done.min(now)));
             } else {
-                (it.drill, it.drill_failure, it.drilled_until) = (None, None, None);
+                activity.drill = None;
+                activity.drill_failure = None;
+                activity.drilled_until = None;
             }
         })
         .await;
@@ -60,19 +64,21 @@ impl Reporter<'_> {
 
     /// Records a snapshot that has reached its destination. `began` is in nanoseconds.
     pub(crate) async fn snapshot_stored(self, manifest: &Manifest, began: i64) {
-        let (success, covers) = (success(manifest, began), manifest.covers());
-        self.record(move |it| {
-            (it.snapshot, it.snapshot_failure) = (Some(success), None);
-            it.cover(covers);
+        let success = success(manifest, began);
+        let covers = manifest.covers();
+        self.record(move |activity| {
+            activity.snapshot = Some(success);
+            activity.snapshot_failure = None;
+            activity.cover(covers);
         })
         .await;
     }
 
     /// Records that this host's snapshot of `slot` succeeded, but that another host's snapshot was kept instead.
     pub(crate) async fn snapshot_duplicated(self, slot: UnixSeconds) {
-        self.record(move |it| {
-            it.snapshot_failure = None;
-            it.cover(slot);
+        self.record(move |activity| {
+            activity.snapshot_failure = None;
+            activity.cover(slot);
         })
         .await;
     }
@@ -82,11 +88,15 @@ impl Reporter<'_> {
         self.record_failure(reason, false).await;
     }
 
+    /// Records a failure, which ends as soon as etcd answers if `awaits_etcd` is true.
     async fn record_failure(self, reason: &str, awaits_etcd: bool) {
         let failure = failure(reason);
         let message = self.message("snapshot", &failure);
         let before = self
-            .record(move |it| (it.snapshot_failure, it.awaits_etcd) = (Some(failure), awaits_etcd))
+            .record(move |activity| {
+                activity.snapshot_failure = Some(failure);
+                activity.awaits_etcd = awaits_etcd;
+            })
             .await;
         if before.snapshot_failure.is_none() {
             self.notify(&message).await;
@@ -101,16 +111,16 @@ impl Reporter<'_> {
 
     /// Records the time that the snapshots of all hosts cover. With `keeps_failure`, a recorded failure stays in any case.
     pub(crate) async fn cluster_answered(self, covered: Option<UnixSeconds>, keeps_failure: bool) {
-        self.record(move |it| {
+        self.record(move |activity| {
             if keeps_failure {
-                it.covered = it.covered.max(covered);
+                activity.covered = activity.covered.max(covered);
                 return;
             }
-            if std::mem::take(&mut it.awaits_etcd) {
-                it.snapshot_failure = None;
+            if std::mem::take(&mut activity.awaits_etcd) {
+                activity.snapshot_failure = None;
             }
             if let Some(covered) = covered {
-                it.cover(covered);
+                activity.cover(covered);
             }
         })
         .await;
@@ -120,7 +130,11 @@ impl Reporter<'_> {
     pub(super) async fn drill_passed(self, manifest: &Manifest, began: i64) {
         let success = success(manifest, began);
         log(&format!("restore drill of {} passed in {} ms", manifest.name, success.milliseconds));
-        self.record(move |it| (it.drill, it.drill_failure) = (Some(success), None)).await;
+        self.record(move |activity| {
+            activity.drill = Some(success);
+            activity.drill_failure = None;
+        })
+        .await;
     }
 
     /// Records a failed drill, and runs the failure command. A drill is not retried, so each failure is a new one.
@@ -128,35 +142,37 @@ impl Reporter<'_> {
         let failure = failure(reason);
         let message = self.message("restore drill", &failure);
         log(&message);
-        self.record(move |it| it.drill_failure = Some(failure)).await;
+        self.record(move |activity| activity.drill_failure = Some(failure)).await;
         self.notify(&message).await;
     }
 
     /// Records that this host has handled all drills that were scheduled up to `until`.
     pub(super) async fn drills_handled(self, until: UnixSeconds) {
-        self.record(move |it| it.drilled_until = Some(until)).await;
+        self.record(move |activity| activity.drilled_until = Some(until)).await;
     }
 
     fn message(self, work: &str, failure: &Failure) -> String {
         let Settings { name, cluster, member, .. } = self.settings;
-        let (cluster, member, reason) = (&cluster.name, &member.name, &failure.reason);
+        let cluster = &cluster.name;
+        let member = &member.name;
+        let reason = &failure.reason;
         format!("backup {name} of etcd {cluster}: {work} failed on {member}: {reason}")
     }
 
     /// Applies `change` to the recorded activity, and returns the activity as it was before.
     async fn record(self, change: impl FnOnce(&mut Activity) + Send + 'static) -> Activity {
         let root = Arc::clone(self.root);
-        let (settings, schedule) = (self.settings.clone(), self.schedule.clone());
+        let settings = self.settings.clone();
+        let schedule = self.schedule.clone();
         let change = |activity: &mut Activity| {
             activity.correct_future(clock::seconds());
             change(activity);
         };
-        blocking(move || update(&root, &settings, &schedule, change)).await.unwrap_or_else(
-            |error| {
-                log(&format!("cannot record the result of the backup: {}", chain(&error)));
-                Activity::default()
-            },
-        )
+        let before = blocking(move || update(&root, &settings, &schedule, change)).await;
+        before.unwrap_or_else(|error| {
+            log(&format!("cannot record the result of the backup: {}", chain(&error)));
+            Activity::default()
+        })
     }
 
     /// Runs the failure command, if there is one.
@@ -164,13 +180,17 @@ impl Reporter<'_> {
         let Some((name, arguments)) = self.settings.on_failure.split_first() else { return };
         let call = Call {
             program: name.into(),
-            arguments: arguments.iter().map(|it| it.replace("{message}", message).into()).collect(),
+            arguments: arguments
+                .iter()
+                .map(|argument| argument.replace("{message}", message).into())
+                .collect(),
             input: Bytes::new(),
             limit: COMMAND_LIMIT,
             until: Bytes::new(),
             ending: None,
         };
-        let ended = program::run(call).await.and_then(|it| it.success(&format!("run {name}")));
+        let ended =
+            program::run(call).await.and_then(|ended| ended.success(&format!("run {name}")));
         if let Err(error) = ended {
             log(&format!("the on_failure command failed: {}", chain(&error)));
         }
@@ -184,7 +204,8 @@ fn success(manifest: &Manifest, began: i64) -> Success {
 }
 
 fn failure(reason: &str) -> Failure {
-    let one_line = reason.chars().map(|it| if it.is_control() { ' ' } else { it });
+    let one_line =
+        reason.chars().map(|character| if character.is_control() { ' ' } else { character });
     Failure { at: clock::seconds(), reason: one_line.take(MAX_REASON_CHARACTERS).collect() }
 }
 
@@ -195,11 +216,12 @@ fn path_of(settings: &Settings) -> Result<HostPath, AgentError> {
 /// Reads the activity file. A missing or damaged file, or that of an earlier cluster with the same name, counts as empty.
 fn read(handle: &PathHandle, settings: &Settings) -> Activity {
     let resource = &settings.cluster.resource;
-    let text = observe::read(handle, MAX_ACTIVITY_BYTES).map(|it| it.1).unwrap_or_default();
-    let found = serde_json::from_slice::<Activity>(&text).ok();
-    found
-        .filter(|it| it.cluster_resource == *resource)
-        .unwrap_or_else(|| Activity { cluster_resource: resource.clone(), ..Activity::default() })
+    let text =
+        observe::read(handle, MAX_ACTIVITY_BYTES).map(|(_, content)| content).unwrap_or_default();
+    match serde_json::from_slice::<Activity>(&text) {
+        Ok(activity) if activity.cluster_resource == *resource => activity,
+        _ => Activity { cluster_resource: resource.clone(), ..Activity::default() },
+    }
 }
 
 /// Changes the activity file and rewrites the metrics. Returns the previous activity. Blocks while another writer holds the lock.
@@ -239,8 +261,9 @@ fn write_metrics(
     let path = HostPath::parse(path.as_bytes())?;
     directory::make_above(root, &path)?;
     let text = metrics(settings, schedule, activity, clock::seconds());
-    let (content, mode) = (text.as_bytes(), Mode::from_raw_mode(0o644));
-    put(&root.handle(&path)?, Wanted { content, mode, owner: Owner::of_agent() }).map(drop)
+    let mode = Mode::from_raw_mode(0o644);
+    put(&root.handle(&path)?, Wanted { content: text.as_bytes(), mode, owner: Owner::of_agent() })
+        .map(drop)
 }
 
 #[cfg(test)]

@@ -57,7 +57,8 @@ pub(crate) struct Intact {
 pub(crate) fn receive<T: Send>(
     into: &Part,
     pieces: mpsc::Receiver<Bytes>,
-    (at, least): (&dyn Display, u64),
+    at: &dyn Display,
+    least: u64,
     meanwhile: impl FnOnce(&Growing<'_>) -> T + Send,
 ) -> Result<(Intact, T), AgentError> {
     let file = Growing::empty(into.file());

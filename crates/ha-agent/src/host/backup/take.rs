@@ -7,18 +7,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clients::etcd::{Api, CoverKey, Credentials, StatusResponse};
+use clients::etcd::{Api, CoverKey, DataHash, StatusResponse};
 use formats::backup::{
-    Compression, KeyValueHash, Manifest, Schedule, Settings, UnixSeconds, is_future, stamp,
-    surplus, trusted_until,
+    Compression, KeyValueHash, Manifest, Schedule, Settings, UnixSeconds, stamp, surplus,
+    trusted_until,
 };
 use formats::consumers::Consumers;
 use sha256::hex;
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use super::blocking;
 use super::encoding::encode;
+use super::member::{Connection, connect, past, record_cover};
 use super::private_dir::private_directory;
 use super::snapshot_dir::{SnapshotDir, note_disk};
 use crate::error::{AgentError, chain};
@@ -26,9 +27,7 @@ use crate::host::backup::partial_file::{Part, unique};
 use crate::host::backup::snapshot::{Intact, WAITING, receive, send, snapshot_error};
 use crate::host::files::growing::Growing;
 use crate::host::files::path_handle::{HostPath, Root};
-use crate::host::local_port;
 use crate::host::log::log;
-use crate::host::pem::credentials;
 use crate::host::state::record::get_records;
 use crate::host::system::clock;
 
@@ -61,51 +60,6 @@ pub(crate) enum Outcome {
     OnOtherHost,
 }
 
-/// A connection to an etcd member, and the status that the member reported.
-struct Voter {
-    api: Api,
-    status: StatusResponse,
-}
-
-/// Loads the certificate of the member on this host, which also serves as a client certificate.
-pub(super) async fn member_credentials(
-    root: &Arc<Root>,
-    settings: &Settings,
-) -> Result<Credentials, AgentError> {
-    let member = &settings.member;
-    let (at, paths) =
-        (Arc::clone(root), [&member.ca, &member.certificate, &member.key].map(String::clone));
-    let read = move || credentials(&at, [&paths[0], &paths[1], &paths[2]].map(String::as_bytes));
-    blocking(read).await
-}
-
-/// Connects to the member on this host and requests its status.
-async fn ask(root: &Arc<Root>, settings: &Settings) -> Result<Voter, AgentError> {
-    let member = &settings.member;
-    let credentials = member_credentials(root, settings).await?;
-    let (stream, address) = local_port::connect(&member.endpoint).await?;
-    let api = Api::open(stream, address.ip(), &credentials).await;
-    let api = api.map_err(|it| snapshot_error(&member.endpoint, it))?;
-    let status = api.status().await.map_err(|it| snapshot_error(&member.endpoint, it))?;
-    Ok(Voter { api, status })
-}
-
-/// Returns the status of the member on this host, and the latest time that a snapshot of any host covers. Needs a quorum.
-/// A time in the future is ignored.
-pub(crate) async fn read_cover(
-    root: &Arc<Root>,
-    settings: &Settings,
-) -> Result<(StatusResponse, Option<UnixSeconds>), AgentError> {
-    let Voter { api, status } = ask(root, settings).await?;
-    let cover = api.cover(&CoverKey::of(&settings.name)).await;
-    Ok((status, past(cover.map_err(|it| snapshot_error(&settings.member.endpoint, it))?.until)))
-}
-
-/// Returns the time unless it is in the future, where a clock that was ahead has left it.
-pub(crate) fn past(time: Option<UnixSeconds>) -> Option<UnixSeconds> {
-    time.filter(|it| !is_future(*it, clock::seconds()))
-}
-
 /// Takes the snapshot for `slot`, or an unscheduled snapshot if `slot` is `None`.
 ///
 /// # Guarantees
@@ -131,7 +85,7 @@ pub(crate) async fn request(
     scratch: Option<HostPath>,
 ) -> Result<Received, AgentError> {
     let endpoint = &settings.member.endpoint;
-    let Voter { api, status } = ask(root, settings).await?;
+    let Connection { api, status } = connect(root, settings).await?;
     if status.is_learner {
         return Err(AgentError::Refused(format!(
             "{endpoint} is a learner, whose data may be out of date"
@@ -139,7 +93,7 @@ pub(crate) async fn request(
     }
     let key = CoverKey::of(&settings.name);
     // This linearizable read proves that there is a quorum, and returns the revision that the snapshot must reach.
-    let before = api.cover(&key).await.map_err(|it| snapshot_error(endpoint, it))?;
+    let before = api.cover(&key).await.map_err(|error| snapshot_error(endpoint, error))?;
     // Names have a resolution of one second, and a host cannot see the names in the directories of other hosts.
     if slot.is_none() && before.until == Some(clock::seconds()) {
         let elapsed = Duration::from_nanos((clock::now() % 1_000_000_000).unsigned_abs());
@@ -151,46 +105,61 @@ pub(crate) async fn request(
     let is_in_place = scratch.is_none() && !manifest.is_encrypted();
     // Compress during the transfer, unless a drill comes first and needs the disk space.
     let is_streamed = scratch.is_none() && manifest.compression != Compression::None;
-    let (at, name) = (Arc::clone(root), unique(&format!("{}.raw", manifest.name)));
+    let root = Arc::clone(root);
+    let name = unique(&format!("{}.raw", manifest.name));
     let begin = move || {
-        note_disk(&at, &path)?;
-        let snapshot_dir = SnapshotDir::make(&at, &path)?;
+        note_disk(&root, &path)?;
+        let snapshot_dir = SnapshotDir::make(&root, &path)?;
         let raw = match scratch {
-            Some(scratch) => SnapshotDir::make(&at, &scratch)?.part(&name, size)?,
+            Some(scratch) => SnapshotDir::make(&root, &scratch)?.part(&name, size)?,
             None if is_in_place => snapshot_dir.part(&name, size)?,
-            None => plaintext_file(&at, &name, size)?,
+            None => plaintext_file(&root, &name, size)?,
         };
         Ok((snapshot_dir, raw))
     };
     let (snapshot_dir, raw) = blocking(begin).await?;
-    let (sender, parts) = mpsc::channel(WAITING);
+
+    let (sender, chunks) = mpsc::channel(WAITING);
     let sending = send(&api, endpoint, sender, None);
-    let least = before.revision;
-    let filling = blocking(move || {
-        let meanwhile =
-            |raw: &Growing<'_>| is_streamed.then(|| write(&snapshot_dir, raw, &manifest));
+    let receiving = blocking(move || {
+        let encode_meanwhile =
+            |raw: &Growing<'_>| is_streamed.then(|| write_encoded(&snapshot_dir, raw, &manifest));
         let (Intact { size, sha256, facts }, encoded) =
-            receive(&raw, parts, (&manifest.name, least), meanwhile)?;
-        let (sha256, revision) = (hex(&sha256), facts.revision);
-        let manifest = Manifest { database_size: size, size, sha256, revision, ..manifest };
-        let (encoded, covered) = (encoded.transpose()?, past(before.until));
-        Ok(Received { snapshot_dir, raw, is_in_place, encoded, manifest, covered })
+            receive(&raw, chunks, &manifest.name, before.revision, encode_meanwhile)?;
+        Ok(Received {
+            snapshot_dir,
+            raw,
+            is_in_place,
+            encoded: encoded.transpose()?,
+            manifest: Manifest {
+                database_size: size,
+                size,
+                sha256: hex(&sha256),
+                revision: facts.revision,
+                ..manifest
+            },
+            covered: past(before.until),
+        })
     });
-    let (sent, filled) = tokio::join!(sending, filling);
+    let (sent, received) = tokio::join!(sending, receiving);
     // Report a transfer error first, because an interrupted snapshot also looks damaged. A full disk does not cause a transfer error.
     sent?;
-    let mut received = filled?;
-    let manifest = &mut received.manifest;
+    let mut received = received?;
     if settings.drill.is_some() {
-        // The member may have compacted the revision already. The snapshot is valid without a hash.
-        match api.hash(manifest.revision).await {
-            Ok(clients::etcd::DataHash { hash, compact_revision, .. }) => {
-                manifest.key_value_hash = Some(KeyValueHash { hash, compact_revision });
-            }
-            Err(error) => log(&format!("{} gets no hash: {}", manifest.name, chain(&error))),
-        }
+        add_hash(&api, &mut received.manifest).await;
     }
     Ok(received)
+}
+
+/// Adds the member's hash of the data, with which a drill compares the restored data.
+async fn add_hash(api: &Api, manifest: &mut Manifest) {
+    match api.hash(manifest.revision).await {
+        Ok(DataHash { hash, compact_revision, .. }) => {
+            manifest.key_value_hash = Some(KeyValueHash { hash, compact_revision });
+        }
+        // The member may have compacted the revision already. The snapshot is valid without a hash.
+        Err(error) => log(&format!("{} gets no hash: {}", manifest.name, chain(&error))),
+    }
 }
 
 /// Returns the manifest of a snapshot that begins now, without the fields that depend on its data.
@@ -205,7 +174,10 @@ async fn describe(
         name: format!("{}{}", settings.prefix(), stamp(slot.unwrap_or(taken))),
         cluster: settings.cluster.name.clone(),
         cluster_resource: settings.cluster.resource.clone(),
-        cluster_id: format!("{:x}", status.header.map(|it| it.cluster_id).unwrap_or_default()),
+        cluster_id: format!(
+            "{:x}",
+            status.header.map(|header| header.cluster_id).unwrap_or_default()
+        ),
         backup: settings.name.clone(),
         member: settings.member.name.clone(),
         slot,
@@ -214,7 +186,7 @@ async fn describe(
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),
         compression: settings.compression,
         encryption_keys: encryption_keys(root, settings).await?,
-        corrupt_alarm: status.errors.iter().any(|it| it.contains("CORRUPT")),
+        corrupt_alarm: status.errors.iter().any(|error| error.contains("CORRUPT")),
         ..Manifest::empty()
     };
     Ok(manifest.encrypted_to(settings.recipients.clone()))
@@ -238,35 +210,45 @@ pub(crate) async fn keep(
     let covered = received.covered;
     let (snapshot_dir, manifest) = blocking(move || store(received)).await?;
     // With a store, the slot is recorded only after the upload. Until then, another host may take a snapshot too.
-    let is_remote = settings.store.is_none()
-        && !note(root, settings, &manifest).await
-        && manifest.slot.is_some();
-    let (at, settings, schedule) = (Arc::clone(root), settings.clone(), schedule.clone());
-    let rest = move || {
-        clean_up(&at, &snapshot_dir, (&settings, &schedule), (manifest, covered), is_remote)
-    };
-    blocking(rest).await
+    let is_covered = settings.store.is_none() && !record_cover(root, settings, &manifest).await;
+    let root = Arc::clone(root);
+    let settings = settings.clone();
+    if is_covered && manifest.slot.is_some() {
+        return blocking(move || discard_duplicate(&root, &snapshot_dir, &settings, &manifest))
+            .await;
+    }
+    let schedule = schedule.clone();
+    blocking(move || apply_retention(&root, &snapshot_dir, &settings, &schedule, covered)).await?;
+    Ok(Outcome::Stored(Box::new(manifest)))
 }
 
-/// Applies the retention after a new snapshot. If another host has covered the slot (`is_remote`), removes only the new snapshot
-/// instead.
-fn clean_up(
+/// Removes a new snapshot whose slot another host has covered, and no other snapshot.
+fn discard_duplicate(
     root: &Root,
     snapshot_dir: &SnapshotDir,
-    (settings, schedule): (&Settings, &Schedule),
-    (manifest, covered): (Manifest, Option<UnixSeconds>),
-    is_remote: bool,
+    settings: &Settings,
+    manifest: &Manifest,
 ) -> Result<Outcome, AgentError> {
-    let mut all = snapshot_dir.list(root, settings.selection())?;
-    if is_remote {
-        all.retain(|it| it.name == manifest.name);
-        all.iter().try_for_each(|it| snapshot_dir.forget(it))?;
-        return Ok(Outcome::OnOtherHost);
+    for snapshot in snapshot_dir.list(root, settings.selection())? {
+        if snapshot.name == manifest.name {
+            snapshot_dir.forget(&snapshot)?;
+        }
     }
+    Ok(Outcome::OnOtherHost)
+}
+
+/// Removes the snapshots that exceed the retention. `covered` is the latest time that was covered before the new snapshot.
+fn apply_retention(
+    root: &Root,
+    snapshot_dir: &SnapshotDir,
+    settings: &Settings,
+    schedule: &Schedule,
+    covered: Option<UnixSeconds>,
+) -> Result<(), AgentError> {
+    let all = snapshot_dir.list(root, settings.selection())?;
     let trusted = trusted_until(schedule, covered, clock::seconds());
     surplus(&settings.retention, schedule, &all, trusted)
-        .try_for_each(|it| snapshot_dir.forget(it))?;
-    Ok(Outcome::Stored(Box::new(manifest)))
+        .try_for_each(|snapshot| snapshot_dir.forget(snapshot))
 }
 
 /// Returns the encryption keys listed in this host's record of the cluster's consumers. The result is empty if the record is missing or
@@ -275,44 +257,17 @@ async fn encryption_keys(
     root: &Arc<Root>,
     settings: &Settings,
 ) -> Result<BTreeMap<String, String>, AgentError> {
-    let (at, name) = (Arc::clone(root), Consumers::record(&settings.cluster.name));
-    let records = blocking(move || get_records(&at, &[name])).await?;
-    let known =
-        records.first().and_then(|it| serde_json::from_slice::<Consumers>(&it.content).ok());
+    let root = Arc::clone(root);
+    let name = Consumers::record(&settings.cluster.name);
+    let records = blocking(move || get_records(&root, &[name])).await?;
+    let known = records
+        .first()
+        .and_then(|record| serde_json::from_slice::<Consumers>(&record.content).ok());
     Ok(known.unwrap_or_default().encryption_keys())
 }
 
-/// Records in etcd that this snapshot covers its time. Returns false if that time or a later one is already covered. Returns true if
-/// etcd cannot be updated, because a duplicate snapshot is better than none.
-pub(super) async fn note(root: &Arc<Root>, settings: &Settings, manifest: &Manifest) -> bool {
-    cover(root, settings, manifest.covers()).await.unwrap_or_else(|error| {
-        log(&format!("cannot record the snapshot {} in etcd: {}", manifest.name, chain(&error)));
-        true
-    })
-}
-
-async fn cover(
-    root: &Arc<Root>,
-    settings: &Settings,
-    until: UnixSeconds,
-) -> Result<bool, AgentError> {
-    let key = &CoverKey::of(&settings.name);
-    let explain = |it| snapshot_error(&settings.member.endpoint, it);
-    // Reconnect, because the earlier connection may have broken during the transfer.
-    let api = ask(root, settings).await?.api;
-    loop {
-        let found = api.cover(key).await.map_err(explain)?;
-        if past(found.until).is_some_and(|it| until <= it) {
-            return Ok(false);
-        }
-        if api.set_cover(key, found, until).await.map_err(explain)? {
-            return Ok(true);
-        }
-    }
-}
-
 /// Compresses and encrypts a snapshot into a temporary file in the snapshot directory, as its manifest says.
-fn write(
+fn write_encoded(
     snapshot_dir: &SnapshotDir,
     raw: &Growing<'_>,
     manifest: &Manifest,
@@ -330,24 +285,18 @@ fn store(received: Received) -> Result<(SnapshotDir, Manifest), AgentError> {
     let Encoded { part, sha256, size } = match encoded {
         Some(encoded) => encoded,
         None if is_in_place => {
-            return snapshot_dir.keep_new(&raw, &manifest).map(|it| (snapshot_dir, it));
+            return snapshot_dir.keep_new(&raw, &manifest).map(|stored| (snapshot_dir, stored));
         }
         None => {
             let raw = Growing::complete(raw.file());
             let raw = raw.map_err(AgentError::failed(format!("read {}", manifest.name)))?;
-            write(&snapshot_dir, &raw, &manifest)?
+            write_encoded(&snapshot_dir, &raw, &manifest)?
         }
     };
     // Remove the raw file first, so that the kernel does not write it to the disk.
     drop(raw);
     let manifest = Manifest { sha256: hex(&sha256), size, ..manifest };
-    snapshot_dir.keep_new(&part, &manifest).map(|it| (snapshot_dir, it))
-}
-
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, AgentError> + Send + 'static,
-) -> Result<T, AgentError> {
-    spawn_blocking(work).await.map_err(AgentError::failed("complete a background task"))?
+    snapshot_dir.keep_new(&part, &manifest).map(|stored| (snapshot_dir, stored))
 }
 
 #[cfg(test)]
@@ -367,10 +316,9 @@ mod tests {
         for name in ["p.n.1", "p.n.2", "p.n.3"] {
             at.keep(name).unwrap();
         }
-        let (settings, schedule) = settings();
+        let (settings, _) = settings();
         let manifest = Manifest { name: "p.n.2".to_owned(), ..Manifest::empty() };
-        let done =
-            clean_up(&at.root, &at.snapshot_dir, (&settings, &schedule), (manifest, None), true);
+        let done = discard_duplicate(&at.root, &at.snapshot_dir, &settings, &manifest);
         assert!(matches!(done, Ok(Outcome::OnOtherHost)), "{done:?}");
         assert_eq!(at.listed(), ["p.n.1", "p.n.3"]);
     }

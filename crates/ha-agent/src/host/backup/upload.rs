@@ -8,9 +8,11 @@ use formats::backup::{
 };
 use tokio::time::sleep;
 
+use super::blocking;
+use super::member::{read_cover, record_cover};
 use super::snapshot_dir::SnapshotDir;
 use super::store::{Brought, Store};
-use super::take::{Outcome, blocking, note, read_cover};
+use super::take::Outcome;
 use crate::error::{AgentError, chain};
 use crate::host::files::observe;
 use crate::host::files::path_handle::{HostPath, Root};
@@ -114,7 +116,7 @@ async fn upload_waiting(
         // A snapshot of an earlier cluster does not cover a slot of the current cluster.
         if manifest.cluster_resource == settings.cluster.resource {
             if brought != Brought::OnOtherHost {
-                note(root, settings, &manifest).await;
+                record_cover(root, settings, &manifest).await;
             }
             uploaded.push((manifest, brought));
         }

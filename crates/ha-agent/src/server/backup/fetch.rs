@@ -11,11 +11,11 @@ use tokio::sync::mpsc;
 
 use super::open;
 use crate::error::AgentError;
+use crate::host::backup::blocking;
 use crate::host::backup::partial_file::Part;
 use crate::host::backup::snapshot::WAITING;
 use crate::host::backup::snapshot_dir::SnapshotDir;
 use crate::host::backup::store::Store;
-use crate::host::backup::take::blocking;
 use crate::host::files::path_handle::{HostPath, Root};
 use crate::server::change::{Host, JournaledChange};
 

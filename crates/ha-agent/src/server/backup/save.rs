@@ -151,7 +151,7 @@ impl Saving {
     ) -> Result<SaveSnapshotReply, AgentError> {
         let file = format!("{}{WHOLE}", self.name);
         let at = self.path.join(file.as_ref());
-        let (Intact { size, facts, .. }, ()) = receive(&self.part, parts, (&at, least), |_| ())?;
+        let (Intact { size, facts, .. }, ()) = receive(&self.part, parts, &at, least, |_| ())?;
         let revision = facts.revision;
         self.part.make_durable()?;
         self.part.advance(&file, RenameFlags::empty())?;

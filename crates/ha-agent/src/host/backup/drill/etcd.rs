@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 
 use super::scratch::{SNAPSHOT, Scratch};
 use crate::error::AgentError;
-use crate::host::backup::take::member_credentials;
+use crate::host::backup::member::member_credentials;
 use crate::host::executable::describe;
 use crate::host::files::path_handle::{HostPath, Root};
 use crate::host::log::log;

@@ -14,8 +14,9 @@ use rustix::fs::RenameFlags;
 use tokio::time::sleep;
 
 use self::scratch::{SNAPSHOT, Scratch};
+use super::member::read_cover;
 use super::report::Reporter;
-use super::take::{keep, read_cover, request, take};
+use super::take::{keep, request, take};
 use super::upload::deliver;
 use crate::error::{AgentError, chain};
 use crate::host::log::log;

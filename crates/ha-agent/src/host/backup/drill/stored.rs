@@ -15,10 +15,10 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use crate::error::AgentError;
+use crate::host::backup::blocking;
 use crate::host::backup::encoding::{Hashing, unpack};
 use crate::host::backup::snapshot::{DIGEST, Pages, WAITING};
 use crate::host::backup::snapshot_dir::{SnapshotDir, find_disk};
-use crate::host::backup::take::blocking;
 use crate::host::backup::upload;
 use crate::host::files::path_handle::{HostPath, Root};
 use crate::host::system::clock;
