@@ -35,18 +35,20 @@ pub(crate) async fn read(
     answers: Answers,
 ) -> Result<(), AgentError> {
     let path = HostPath::parse(&request.path)?;
-    let at = path.clone();
-    let opened = host.blocking(move |it| observe::open(&it.root.handle(&at)?)).await?;
+    let opened = {
+        let path = path.clone();
+        host.blocking(move |host| observe::open(&host.root.handle(&path)?)).await?
+    };
     let Some((file, _)) = opened else {
         return Err(AgentError::Refused(format!("{path} does not exist")));
     };
-    let here = Arc::clone(host);
+    let host = Arc::clone(host);
     tokio::spawn(async move {
         let sending = move |_: &Host| {
             send(file, &answers, &path);
             Ok(())
         };
-        here.blocking(sending).await.is_ok()
+        host.blocking(sending).await.is_ok()
     });
     Ok(())
 }
@@ -63,8 +65,8 @@ fn send(mut file: File, answers: &Answers, path: &HostPath) {
             }
             Err(error) => Err(AgentError::failed(format!("read {path}"))(error).into()),
         };
-        let is_over = answer.is_err();
-        if answers.blocking_send(answer).is_err() || is_over {
+        let has_failed = answer.is_err();
+        if answers.blocking_send(answer).is_err() || has_failed {
             return;
         }
     }
@@ -75,48 +77,68 @@ pub(crate) async fn put(
     host: &Arc<Host>,
     mut requests: Streaming<PutSnapshotRequest>,
 ) -> Result<bool, Status> {
-    let Some(Message::Open(mut open)) = requests.message().await?.and_then(|it| it.message) else {
+    let Some(Message::Open(mut open)) =
+        requests.message().await?.and_then(|request| request.message)
+    else {
         return Err(AgentError::Invalid(
             "the first message of a transfer must be `open`".to_owned(),
         )
         .into());
     };
-    let (claim, path) = (open.claim.take(), HostPath::parse(&open.path)?);
-    let (journaled, here) = (JournaledChange::new(format!("take {path}"), &open), Arc::clone(host));
-    let work = async move {
-        let (at, digest) = (path.clone(), open.digest.clone());
-        if here.blocking(move |it| has_digest(&it.root, &at, &digest)).await? {
-            return Ok(false);
-        }
-        let (at, size) = (path.clone(), open.size);
-        let draft = here.blocking(move |it| Draft::begin(&it.root, &at, size)).await?;
-        let (sender, parts) = mpsc::channel(WAITING);
-        let filling = here.blocking(move |_| fill(draft, parts, &open, &path));
-        let (sent, retained) = tokio::join!(receive(requests, sender), filling);
-        sent?;
-        retained.map(|()| true)
-    };
+    let claim = open.claim.take();
+    let path = HostPath::parse(&open.path)?;
+    let journaled = JournaledChange::new(format!("take {path}"), &open);
+    let work = store(Arc::clone(host), open, path, requests);
     Ok(host.change(claim, journaled, work).await?)
 }
 
+/// Writes the data of `requests` to `path`. Returns false without reading it if the file there already has the announced digest.
+async fn store(
+    host: Arc<Host>,
+    open: PutSnapshotOpen,
+    path: HostPath,
+    requests: Streaming<PutSnapshotRequest>,
+) -> Result<bool, AgentError> {
+    let is_present = {
+        let path = path.clone();
+        let digest = open.digest.clone();
+        host.blocking(move |host| has_digest(&host.root, &path, &digest)).await?
+    };
+    if is_present {
+        return Ok(false);
+    }
+    let draft = {
+        let path = path.clone();
+        host.blocking(move |host| Draft::begin(&host.root, &path, open.size)).await?
+    };
+    let (sender, chunks) = mpsc::channel(WAITING);
+    let writing = host.blocking(move |_| fill(draft, chunks, &open, &path));
+    let (received, written) = tokio::join!(receive(requests, sender), writing);
+    // Report a transfer error first, because an interrupted file also has the wrong size.
+    received?;
+    written?;
+    Ok(true)
+}
+
+/// Passes the client's data on to `chunks` until the client ends the stream.
 async fn receive(
     mut requests: Streaming<PutSnapshotRequest>,
-    parts: mpsc::Sender<Bytes>,
+    chunks: mpsc::Sender<Bytes>,
 ) -> Result<(), AgentError> {
-    let broken_off = |why: &str| AgentError::Refused(format!("the transfer was aborted: {why}"));
+    let aborted = |why: &str| AgentError::Refused(format!("the transfer was aborted: {why}"));
     loop {
         let message = timeout(STALL, requests.message()).await;
         let message =
-            message.map_err(|_| broken_off(&format!("no data was received for {STALL:?}")))?;
+            message.map_err(|_| aborted(&format!("no data was received for {STALL:?}")))?;
         let data = match message {
             Ok(None) => return Ok(()),
             Ok(Some(PutSnapshotRequest { message: Some(Message::Data(data)) })) => data,
             Ok(Some(_)) => {
                 return Err(AgentError::Invalid("only data messages may follow `open`".to_owned()));
             }
-            Err(status) => return Err(broken_off(status.message())),
+            Err(status) => return Err(aborted(status.message())),
         };
-        if parts.send(data).await.is_err() {
+        if chunks.send(data).await.is_err() {
             // The writer has stopped, and reports the reason itself.
             return Ok(());
         }
@@ -130,7 +152,8 @@ fn fill(
     open: &PutSnapshotOpen,
     path: &HostPath,
 ) -> Result<(), AgentError> {
-    let (mut digest, mut done) = (Sha256::new(), 0);
+    let mut digest = Sha256::new();
+    let mut done = 0;
     draft.part.fill(pieces, path, |piece| {
         done += piece.len() as u64;
         if open.size < done {

@@ -46,6 +46,7 @@ const LEFTOVER_TIME: Duration = Duration::from_secs(10);
 /// The pause between two liveness checks of the proxy, and between two attempts to connect to another node.
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// This node's view of the load balancer, for one version of the settings.
 struct Failover<'a> {
     peers: Peers,
     shared: &'a Shared,
@@ -61,10 +62,11 @@ struct Failover<'a> {
     others: Vec<Other>,
 }
 
+/// Another node of the load balancer, as this node sees it.
 #[derive(Default)]
 struct Other {
-    /// The clients in the node's last answer, and its time.
-    clients: RefCell<Option<(Clients, Instant)>>,
+    /// The clients in the node's last answer.
+    clients: RefCell<Option<ClientList>>,
     /// The clients of the node that this one has woken since it took the virtual IP.
     woken: RefCell<Clients>,
     /// True if the node has said that it holds the virtual IP, and has not failed to answer since.
@@ -73,9 +75,23 @@ struct Other {
     precedes: Cell<bool>,
 }
 
+/// The clients that another node has reported.
+struct ClientList {
+    clients: Clients,
+    received: Instant,
+}
+
+/// The contact with another node, for reporting its silence.
+struct Contact {
+    last_answer: Instant,
+    /// The failure that was logged since that answer.
+    logged: Option<String>,
+}
+
 /// Follows the settings file, which exists only with a virtual IP. Never returns.
 pub(super) async fn run(args: &Balancer, shared: &Shared) {
-    let (path, mut text) = (args.config.with_file_name(PEERS), String::new());
+    let path = args.config.with_file_name(PEERS);
+    let mut text = String::new();
     loop {
         let work = async {
             let Ok(peers) = serde_json::from_str(&text) else {
@@ -114,7 +130,7 @@ impl<'a> Failover<'a> {
             .others
             .iter()
             .zip(&self.others)
-            .map(|((name, at), it)| self.follow(name, *at, it));
+            .map(|((name, address), other)| self.follow(name, *address, other));
         tokio::join!(
             self.serve(),
             self.follow_services(run),
@@ -124,21 +140,22 @@ impl<'a> Failover<'a> {
         );
     }
 
+    /// Answers the questions of the other nodes.
     async fn serve(&self) {
         let mut logged = None;
         loop {
             // The host may not have its address yet.
-            let error =
-                peers::serve(&self.peers, self.own.subscribe(), &self.questions).await.err();
-            log_once(
-                &mut logged,
-                error
-                    .map(|it| format!("cannot answer the other nodes on {}: {it}", self.peers.own)),
-            );
+            let served = peers::serve(&self.peers, self.own.subscribe(), &self.questions).await;
+            let own = self.peers.own;
+            let failure = served
+                .err()
+                .map(|error| format!("cannot answer the other nodes on {own}: {error}"));
+            log_once(&mut logged, failure);
             sleep(PAUSE).await;
         }
     }
 
+    /// Checks that the proxy and keepalived work, and kills a frozen keepalived once another node has taken over.
     async fn follow_services(&self, run: &Path) {
         let keepalived = Path::new(&self.peers.keepalived);
         let mut pulse = Pulse::new(keepalived);
@@ -146,7 +163,7 @@ impl<'a> Failover<'a> {
             let socket = run.join(ALIVE_SOCKET);
             let is_alive = in_background(move || probe::ask(&socket, PAUSE))
                 .await
-                .is_ok_and(|it| probe::is_alive(&it));
+                .is_ok_and(|answer| probe::is_alive(&answer));
             let is_frozen = pulse.is_frozen();
             self.is_eligible.set(is_alive && keepalived.exists() && !is_frozen);
             if is_frozen && self.is_held_elsewhere() {
@@ -163,29 +180,44 @@ impl<'a> Failover<'a> {
 
     /// Closes the connections of a former holder. Nothing else ends them for hours, and they count against the proxy's limit.
     async fn close_leftovers(&self) {
-        let (mut moved, mut is_clean) = (Instant::now(), false);
+        let mut moved = Instant::now();
+        let mut is_clean = false;
         loop {
             sleep(PAUSE).await;
-            is_clean &= self.held_since.get().is_none();
-            if self.held_since.get().is_some() || !self.is_held_elsewhere() {
+            let holds = self.held_since.get().is_some();
+            if holds {
+                is_clean = false;
+            }
+            if holds || !self.is_held_elsewhere() {
                 moved = Instant::now();
             } else if !is_clean && LEFTOVER_TIME <= moved.elapsed() {
                 is_clean = true;
-                let mut fronts = self.peers.fronts.iter();
-                if let Err(error) = fronts.try_for_each(|front| sockets::close_accepted_at(*front))
-                {
+                let closed = self
+                    .peers
+                    .fronts
+                    .iter()
+                    .try_for_each(|front| sockets::close_accepted_at(*front));
+                if let Err(error) = closed {
                     log(&format!("cannot close the connections of former clients: {error}"));
                 }
             }
         }
     }
 
+    /// Notices when this node gains or loses the virtual IP, and updates its priority and the state that it tells the others.
     async fn follow_address(&self) {
-        let (mut logged, mut logged_rank) = (None, None);
-        let (mut clients, mut listed) = (Clients::new(), Instant::now());
+        let mut logged = None;
+        let mut logged_rank = None;
+        let mut clients = Clients::new();
+        let mut listed = Instant::now();
         loop {
-            let holds = self.peers.fronts.first().is_some_and(|it| address_hook::is_here(it.ip()));
-            self.held_since.set(holds.then(|| self.held_since.get().unwrap_or_else(Instant::now)));
+            let holds =
+                self.peers.fronts.first().is_some_and(|front| address_hook::is_here(front.ip()));
+            if !holds {
+                self.held_since.set(None);
+            } else if self.held_since.get().is_none() {
+                self.held_since.set(Some(Instant::now()));
+            }
             self.wake_clients();
             // A standby has clients too if it has held the address, even if that was too briefly for this loop to see.
             if holds || PAUSE <= listed.elapsed() {
@@ -210,11 +242,14 @@ impl<'a> Failover<'a> {
         }
     }
 
+    /// Lists the clients that are connected to each address of the proxy.
     fn clients(&self) -> io::Result<Clients> {
-        let of = |front: &SocketAddr| {
-            Ok((*front, sockets::accepted_at(*front)?.iter().map(|it| it.remote).collect()))
-        };
-        self.peers.fronts.iter().map(of).collect()
+        let mut clients = Clients::new();
+        for &front in &self.peers.fronts {
+            let accepted = sockets::accepted_at(front)?;
+            clients.insert(front, accepted.iter().map(|socket| socket.remote).collect());
+        }
+        Ok(clients)
     }
 
     fn rank(&self, holds: bool, clients: &Clients) -> Rank {
@@ -232,7 +267,8 @@ impl<'a> Failover<'a> {
     }
 
     fn decide_on_yielding(&self) {
-        let (shared, now) = (self.shared, Instant::now());
+        let shared = self.shared;
+        let now = Instant::now();
         let has_backend = shared.reaches_backend.get() || shared.proxy_reaches_backend.get();
         let mut standing = self.standing.borrow_mut();
         standing.note_own(has_backend, self.questions.load(Ordering::Relaxed), now);
@@ -252,14 +288,21 @@ impl<'a> Failover<'a> {
                 other.woken.take();
                 continue;
             };
-            let taken = other.clients.borrow_mut().take_if(|it| it.1 < since || !other.holds.get());
-            let Some((mut clients, _)) = taken.filter(|it| it.1.elapsed() < LIST_LIFETIME) else {
+            // While the other node claims the address too, only a list from before the takeover counts.
+            let taken = other
+                .clients
+                .borrow_mut()
+                .take_if(|list| list.received < since || !other.holds.get());
+            let Some(ClientList { mut clients, received }) = taken else { continue };
+            if LIST_LIFETIME <= received.elapsed() {
                 continue;
-            };
+            }
             let woken = other.woken.replace(clients.clone());
-            clients.retain(|front, all| {
-                all.retain(|client| woken.get(front).is_none_or(|it| !it.contains(client)));
-                self.peers.fronts.contains(front) && !all.is_empty()
+            clients.retain(|front, of_front| {
+                if let Some(already_woken) = woken.get(front) {
+                    of_front.retain(|client| !already_woken.contains(client));
+                }
+                self.peers.fronts.contains(front) && !of_front.is_empty()
             });
             if !clients.is_empty() {
                 tokio::spawn(wake(Arc::new(clients)));
@@ -267,41 +310,50 @@ impl<'a> Failover<'a> {
         }
     }
 
-    /// Asks another node for its state again and again.
+    /// Follows the state of another node, and reconnects after each failure.
     async fn follow(&self, name: &str, at: SocketAddr, other: &Other) {
-        let (mut heard, mut logged) = (Instant::now(), None);
+        let mut contact = Contact { last_answer: Instant::now(), logged: None };
         loop {
             let began = Instant::now();
-            let Err::<Infallible, io::Error>(error) = async {
-                let mut link = Link::open(&self.peers, at).await?;
-                loop {
-                    let asked = Instant::now();
-                    let mut state = link.ask().await?;
-                    (heard, logged) = (Instant::now(), None);
-                    self.shared.report.borrow_mut().silent_peers.remove(name);
-                    other.holds.set(state.holds);
-                    if !state.holds || self.held_since.get().is_none() {
-                        other.precedes.set(state.holds);
-                    }
-                    if let Some(clients) = state.clients.take() {
-                        other.clients.replace(Some((clients, heard)));
-                    }
-                    self.standing.borrow_mut().note_answer(at, &state, heard - asked, heard);
-                    sleep(TICK).await;
-                }
-            }
-            .await;
+            let Err(error) = self.ask_repeatedly(name, at, other, &mut contact).await;
             other.holds.set(false);
             self.standing.borrow_mut().note_silence(at);
-            if SILENCE <= heard.elapsed() {
-                self.shared
-                    .report
-                    .borrow_mut()
-                    .silent_peers
-                    .insert(name.to_owned(), format!("{at}: {error}"));
-                log_once(&mut logged, Some(format!("{name} does not answer on {at}: {error}")));
+            if SILENCE <= contact.last_answer.elapsed() {
+                let problem = format!("{at}: {error}");
+                self.shared.report.borrow_mut().silent_peers.insert(name.to_owned(), problem);
+                log_once(
+                    &mut contact.logged,
+                    Some(format!("{name} does not answer on {at}: {error}")),
+                );
             }
             sleep_until(began + PAUSE).await;
+        }
+    }
+
+    /// Connects to another node and asks for its state, until the connection fails.
+    async fn ask_repeatedly(
+        &self,
+        name: &str,
+        at: SocketAddr,
+        other: &Other,
+        contact: &mut Contact,
+    ) -> io::Result<Infallible> {
+        let mut link = Link::open(&self.peers, at).await?;
+        loop {
+            let asked = Instant::now();
+            let mut state = link.ask().await?;
+            let received = Instant::now();
+            *contact = Contact { last_answer: received, logged: None };
+            self.shared.report.borrow_mut().silent_peers.remove(name);
+            other.holds.set(state.holds);
+            if !state.holds || self.held_since.get().is_none() {
+                other.precedes.set(state.holds);
+            }
+            if let Some(clients) = state.clients.take() {
+                other.clients.replace(Some(ClientList { clients, received }));
+            }
+            self.standing.borrow_mut().note_answer(at, &state, received - asked, received);
+            sleep(TICK).await;
         }
     }
 }
@@ -313,6 +365,7 @@ impl Drop for Failover<'_> {
     }
 }
 
+/// Sends several rounds of tickles, after which the clients reconnect to this node.
 async fn wake(clients: Arc<Clients>) {
     let count: usize = clients.values().map(BTreeSet::len).sum();
     log(&format!("waking {count} clients of the former holder of the virtual IP"));

@@ -33,14 +33,15 @@ const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 struct State<'a> {
     root: &'a Root,
     settings: &'a Approver,
-    /// The Lease's last observed resource version, and the local time at which it was first seen. Expiry is therefore independent of
-    /// other hosts' clocks.
-    lease: (String, Instant),
+    /// The Lease's last observed resource version. Empty until the Lease exists.
+    lease_version: String,
+    /// The local time at which that version was first seen. Expiry is therefore independent of other hosts' clocks.
+    lease_changed: Instant,
     /// Log lines already written about pending requests, so that each is logged once.
     pending: BTreeSet<String>,
     spreader: Spreader,
     /// The last failure of `spreader`, if it has not succeeded since.
-    unspread: Option<String>,
+    spread_failure: Option<String>,
 }
 
 /// Approves certificate requests and spreads the CoreDNS pods while this host holds the approver's Lease. Never returns.
@@ -48,19 +49,21 @@ pub(super) async fn run(root: &Root, settings: &Approver) {
     let mut state = State {
         root,
         settings,
-        lease: (String::new(), Instant::now()),
+        lease_version: String::new(),
+        lease_changed: Instant::now(),
         pending: BTreeSet::new(),
         spreader: Spreader::default(),
-        unspread: None,
+        spread_failure: None,
     };
     let mut logged = String::new();
     loop {
-        let error = state.session().await.err().map(|it| {
-            format!("cannot check the certificate requests of kubelets: {}", chain(&*it))
-        });
-        if let Some(error) = error.filter(|it| *it != logged) {
-            log(&error);
-            logged = error;
+        if let Err(error) = state.session().await {
+            let line =
+                format!("cannot check the certificate requests of kubelets: {}", chain(&*error));
+            if line != logged {
+                log(&line);
+                logged = line;
+            }
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -81,51 +84,51 @@ pub(super) fn credentials(root: &Root, settings: &Approver) -> Result<Credential
 }
 
 impl State<'_> {
+    /// Connects, and does the work of the leader whenever this host holds the Lease, until the connection is too old.
     async fn session(&mut self) -> Result<(), Box<dyn Error>> {
-        let (api, began) = (connect(self.root, self.settings).await?, Instant::now());
+        let api = connect(self.root, self.settings).await?;
+        let began = Instant::now();
         while began.elapsed() < MAX_SESSION_AGE {
             if self.leads(&api).await? {
                 self.approve(&api).await?;
                 let failure = self.spreader.spread(&api).await.err();
                 log_once(
-                    &mut self.unspread,
+                    &mut self.spread_failure,
                     failure.map(|it| format!("cannot spread the CoreDNS pods: {}", chain(&it))),
                 );
             }
             // Every request adds a line to the audit log, so poll less often until the Lease exists, as in a cluster without nodes.
-            sleep(if self.lease.0.is_empty() { 5 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
+            let pause =
+                if self.lease_version.is_empty() { 5 * POLL_INTERVAL } else { POLL_INTERVAL };
+            sleep(pause).await;
         }
         Ok(())
     }
 
+    /// Returns true if this host holds the Lease. Renews it when that is due, and takes it if it is free or has expired.
     async fn leads(&mut self, api: &Api) -> Result<bool, CallError> {
         let path =
             format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{APPROVER_LEASE}");
         let Some(lease) = api.get::<Lease>(&path).await? else { return Ok(false) };
-        let (version, own) = (&lease.metadata.resource_version, self.settings.server.to_string());
-        if *version != self.lease.0 {
-            self.lease = (version.clone(), Instant::now());
+        let version = &lease.metadata.resource_version;
+        if *version != self.lease_version {
+            self.lease_version.clone_from(version);
+            self.lease_changed = Instant::now();
         }
-        match (&lease.spec.holder_identity, self.lease.1.elapsed()) {
-            (Some(holder), age) if *holder == own && age < LEASE_DURATION / 3 => return Ok(true),
-            (Some(holder), age) if *holder != own && age < LEASE_DURATION => return Ok(false),
+        let own = self.settings.server.to_string();
+        let age = self.lease_changed.elapsed();
+        match &lease.spec.holder_identity {
+            Some(holder) if *holder == own && age < LEASE_DURATION / 3 => return Ok(true),
+            Some(holder) if *holder != own && age < LEASE_DURATION => return Ok(false),
             _ => {}
         }
-        let now = OffsetDateTime::UNIX_EPOCH + time::Duration::nanoseconds(clock::now());
-        let now = format!(
-            "{}T{:02}:{:02}:{:02}.000000Z",
-            now.date(),
-            now.hour(),
-            now.minute(),
-            now.second()
-        );
         let change = json!({
             "metadata": { "resourceVersion": version },
-            "spec": { "holderIdentity": own, "leaseDurationSeconds": LEASE_DURATION.as_secs(), "renewTime": now },
+            "spec": { "holderIdentity": own, "leaseDurationSeconds": LEASE_DURATION.as_secs(), "renewTime": renew_time() },
         });
         match api.request(Request::Patch(&change), &path).await {
             Err(error) if error.status() == Some(409) => Ok(false),
-            taken => taken.map(|it| it.is_some()),
+            taken => taken.map(|lease| lease.is_some()),
         }
     }
 
@@ -134,29 +137,17 @@ impl State<'_> {
     async fn approve(&mut self, api: &Api) -> Result<(), Box<dyn Error>> {
         let mut requests: Vec<SigningRequest> =
             api.list(REQUESTS, "spec.signerName=kubernetes.io/kubelet-serving").await?;
-        requests.retain(|it| it.status.conditions.is_empty());
+        requests.retain(|request| request.status.conditions.is_empty());
         if requests.is_empty() {
             return Ok(());
         }
         let nodes: Vec<Node> = api.list("/api/v1/nodes", "").await?;
-        let own = read_pem(self.root, format!("{}/apiserver.crt", self.settings.pki).as_bytes())?;
-        let api_names = names_in(&own).ok_or("cannot parse the certificate of the API server")?;
-        let slice: Slice = api.get(API_SLICE).await?.unwrap_or_default();
-        // With `service_endpoints`, the EndpointSlice has the load balancers instead of the API servers.
-        let configured =
-            self.settings.service.iter().flat_map(|it| it.servers.iter().chain(&it.balancers));
-        let reserved = Reserved {
-            api_names,
-            serving_names: self.settings.serving_names.clone(),
-            servers: slice
-                .hosts()
-                .chain(configured.chain([&self.settings.server]).map(SocketAddr::ip))
-                .collect(),
-        };
+        let reserved = reserved(api, self.root, self.settings).await?;
 
         let logged = std::mem::take(&mut self.pending);
         for request in requests {
-            let (name, user) = (&request.metadata.name, &request.spec.username);
+            let name = &request.metadata.name;
+            let user = &request.spec.username;
             if let Err(why) = check(&request, &nodes, &reserved) {
                 let line =
                     format!("certificate request {name:?} of {user:?} is not approved: {why}");
@@ -175,4 +166,25 @@ impl State<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the names and addresses of the control plane, which no kubelet may have in its certificate.
+async fn reserved(api: &Api, root: &Root, settings: &Approver) -> Result<Reserved, Box<dyn Error>> {
+    let certificate = read_pem(root, format!("{}/apiserver.crt", settings.pki).as_bytes())?;
+    let api_names =
+        names_in(&certificate).ok_or("cannot parse the certificate of the API server")?;
+    let slice: Slice = api.get(API_SLICE).await?.unwrap_or_default();
+    let mut servers: Vec<_> = slice.hosts().collect();
+    // With `service_endpoints`, the EndpointSlice has the load balancers instead of the API servers.
+    if let Some(service) = &settings.service {
+        servers.extend(service.servers.iter().chain(&service.balancers).map(SocketAddr::ip));
+    }
+    servers.push(settings.server.ip());
+    Ok(Reserved { api_names, serving_names: settings.serving_names.clone(), servers })
+}
+
+/// Formats the current time for the `renewTime` of a Lease.
+fn renew_time() -> String {
+    let now = OffsetDateTime::UNIX_EPOCH + time::Duration::nanoseconds(clock::now());
+    format!("{}T{:02}:{:02}:{:02}.000000Z", now.date(), now.hour(), now.minute(), now.second())
 }
