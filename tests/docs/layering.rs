@@ -1,4 +1,5 @@
-//! Checks of the dependencies between the layers of the provider and of the agent, and of a few rules for all crates that the compiler cannot enforce.
+//! Checks of the dependencies between the layers of the provider and of the agent, and of a few rules for all crates that the
+//! compiler cannot enforce.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -40,7 +40,7 @@ pub(crate) async fn act(
 ) -> Result<(), AgentError> {
     let work = async {
         match action {
-            // The supervisor has no freezer. `services` resumes the processes themselves.
+            // The supervisor has no freezer. `host::units` resumes the processes themselves.
             Action::Observe | Action::Resume => Ok(()),
             Action::Enable => units::enable(root, unit),
             Action::Disable => units::disable(root, unit),
