@@ -58,7 +58,7 @@ fn serve_machines(on: &Cluster, is_ended: &AtomicBool) {
         for host in 0..lab.hosts.len() {
             let request = |verb: &str| on.at.path(&format!("{verb}-{}", lab.address(host)));
             if request("delete").exists() {
-                if host == WITHOUT_SHUTDOWN {
+                if host == WITHOUT_SHUTDOWN && lab.hosts[host].is_running() {
                     lab.cut_power(host);
                 } else {
                     lab.hosts[host].kill();
