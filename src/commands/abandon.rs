@@ -12,8 +12,8 @@ use tfplugin::serve::log_directory;
 use tokio_util::sync::CancellationToken;
 
 use crate::provider::from_saved_settings;
+use crate::provider::inventory::{Inventory, NotedCreate, PROVIDER, explained};
 use crate::resources::unfinished::type_of;
-use crate::shared::inventory::{Inventory, NotedCreate, PROVIDER, explained};
 
 /// The time limit of one removal.
 const LIMIT: Duration = Duration::from_mins(20);

@@ -10,7 +10,8 @@ use tfplugin::value::Value;
 
 use super::reader::{Environment, ObjectReader};
 use super::unresolved::{Unknown, Unresolved};
-use crate::shared::{checks, pem};
+use crate::validation::checks;
+use crate::validation::pem;
 
 model! {
     /// Download sources of etcd, Kubernetes, containerd, runc and the CNI plugins.

@@ -9,19 +9,19 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::{Secret, Value};
 
+use super::REQUIRE_HEALTHY;
 use super::artifacts::Artifacts;
 use super::connections::Connections;
 use super::dns::Rfc2136;
+use super::inventory::Inventory;
 use super::object_stores;
+use super::planned_restores::PlannedRestores;
+use super::protected_objects::ProtectedObjects;
 use super::reader::{Environment, ObjectReader};
+use super::recent_checks::RecentChecks;
 use super::settings::Settings;
 use super::tunnels::Tunnels;
 use super::unresolved::{Named, Unknown, Unresolved};
-use crate::shared::health::REQUIRE_HEALTHY;
-use crate::shared::inventory::Inventory;
-use crate::shared::planned_restores::PlannedRestores;
-use crate::shared::protected_objects::ProtectedObjects;
-use crate::shared::recent_checks::RecentChecks;
 
 /// The resolved provider configuration. Each part can be unknown until apply, independently of the others.
 #[derive(Debug)]

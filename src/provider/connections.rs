@@ -17,7 +17,7 @@ use super::config_file::{TargetCache, config_file, identities};
 use super::reader::{Environment, ObjectReader, check_name};
 use super::settings::{BastionSettings, ConnectionSettings, Settings};
 use super::unresolved::{Named, Unknown, Unresolved};
-use crate::shared::checks::parse_host_key;
+use crate::validation::checks::parse_host_key;
 
 /// The default SSH connection and the named connections.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use tfplugin::value::{Secret, Value};
 use super::reader::{Environment, ObjectReader};
 use super::settings::not_zero;
 use super::unresolved::{Unknown, Unresolved};
-use crate::shared::checks;
+use crate::validation::checks;
 
 model! {
     /// DNS server that accepts record updates. Set exactly one backend.

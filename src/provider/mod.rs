@@ -1,4 +1,4 @@
-//! The provider block: its schema and its resolved form.
+//! The provider block: its schema and its resolved form, which all types share with what the provider remembers between calls.
 //!
 //! [`Settings`] is the block as the user wrote it. [`Client`] is the resolved form, with defaults and environment variables applied. A
 //! value that is known only after apply makes only its own part of the client [`Unresolved`], so the other parts remain usable.
@@ -8,8 +8,14 @@ mod client;
 mod config_file;
 mod connections;
 mod dns;
+pub(crate) mod host_key_pins;
+pub mod host_model;
+pub(crate) mod inventory;
 mod object_stores;
+pub(crate) mod planned_restores;
+pub(crate) mod protected_objects;
 mod reader;
+pub(crate) mod recent_checks;
 mod saved_login;
 mod settings;
 #[cfg(test)]
@@ -31,11 +37,15 @@ pub use self::artifacts::{Artifacts, ArtifactsSettings, FetchFrom};
 pub use self::client::Client;
 pub(crate) use self::dns::server;
 pub use self::dns::{DnsSettings, Rfc2136, Rfc2136Settings, Tsig};
+use self::inventory::{Inventory, PROVIDER};
 pub use self::object_stores::{ObjectStoreSettings, S3Settings};
 use self::reader::{Environment, environment};
 pub use self::settings::{BastionSettings, ConnectionSettings, Settings};
 pub use self::unresolved::{Unknown, Unresolved};
-use crate::shared::inventory::{Inventory, PROVIDER};
+
+/// The environment variable that makes a refresh fail for everything that it would otherwise report as drift or as a warning, except for
+/// advice.
+pub(crate) const REQUIRE_HEALTHY: &str = "HA_REQUIRE_HEALTHY";
 
 /// The provider `ha`.
 #[derive(Clone, Copy, Debug)]

@@ -13,7 +13,8 @@ use tfplugin::value::{Secret, Value};
 use super::reader::{Environment, ObjectReader, check_name};
 use super::settings::Settings;
 use super::unresolved::{Named, Unknown, Unresolved};
-use crate::shared::{checks, pem};
+use crate::validation::checks;
+use crate::validation::pem;
 
 model! {
     /// An object store. Set exactly one backend.

@@ -7,7 +7,7 @@ use tfplugin::path::Path;
 use tfplugin::value::{Secret, Value};
 
 use super::unresolved::{Unknown, Unresolved};
-use crate::shared::checks::is_label;
+use crate::validation::checks::is_label;
 
 /// Lookup function for environment variables. An empty variable counts as unset.
 pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;

@@ -4,10 +4,10 @@
 use std::path::Path;
 
 use serde_json::{Map, Value as Json, json};
+use tfplugin::model::format_duration;
 use tfplugin::value::Value;
 
 use super::settings::{BastionSettings, ConnectionSettings, Settings};
-use crate::shared::recorded_config::duration;
 
 /// Returns the connections and the install directory without secrets, as JSON that can be read back as a provider block.
 pub(super) fn note(settings: &Settings) -> Json {
@@ -30,7 +30,7 @@ fn connection(it: &ConnectionSettings) -> Json {
         "known_hosts_file": path(&it.known_hosts_file), "config_file": path(&it.config_file),
         // Diagnostic commands never accept a new host key.
         "host_key_policy": "strict",
-        "bastions": bastions, "connect_timeout": duration(&it.connect_timeout),
+        "bastions": bastions, "connect_timeout": it.connect_timeout.known().copied().map(format_duration),
         "proxy_command": it.proxy_command.known().map(Vec::as_slice).map(proxy_command),
     })
 }

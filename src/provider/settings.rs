@@ -13,7 +13,7 @@ use tfplugin::value::{Secret, Value};
 use super::artifacts::ArtifactsSettings;
 use super::dns::DnsSettings;
 use super::object_stores::ObjectStoreSettings;
-use crate::shared::checks;
+use crate::validation::checks;
 
 model! {
     /// Highly available Kubernetes control planes on existing hosts.

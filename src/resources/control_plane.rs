@@ -47,9 +47,9 @@ use tfplugin::path::Path;
 use self::model::ControlPlaneModel;
 use self::postponement::Remaining;
 use crate::actions::control_plane::{HostObservation, ca_statuses, key_rotation};
-use crate::shared::host_key_pins::Locations;
-use crate::shared::host_resource::CommonPrivate;
-use crate::shared::unfinished_hosts::UnfinishedHosts;
+use crate::lifecycle::host_resource::CommonPrivate;
+use crate::lifecycle::unfinished_hosts::UnfinishedHosts;
+use crate::provider::host_key_pins::Locations;
 
 /// The `ha_control_plane` resource.
 pub(crate) struct ControlPlane;

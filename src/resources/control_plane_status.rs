@@ -10,11 +10,12 @@ use tfplugin::value::Value;
 
 use crate::actions::control_plane::{NodeReport, Report, status};
 use crate::actions::layer::Layer;
+use crate::attributes::control_plane_access::{ControlPlaneAccessModel, open};
+use crate::attributes::timestamp::timestamp;
 use crate::provider::{Client, Ha, Unresolved};
-use crate::shared::control_plane_access::{ControlPlaneAccessModel, open};
-use crate::shared::health::{attributes, deadline};
-use crate::shared::timestamp::timestamp;
-use crate::shared::{unusable_hosts, zones};
+use crate::reports::health::{attributes, deadline};
+use crate::reports::unusable_hosts;
+use crate::reports::zones;
 
 model! {
     /// Current state of a control plane, as reported by its API servers.

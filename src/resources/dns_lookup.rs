@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::actions::dns::{data, question};
 use crate::provider::{Client, Ha, Unresolved, server};
-use crate::shared::dns::{fix_for, settings};
+use crate::resources::dns_client::{fix_for, settings};
 
 model! {
     /// Records that name servers currently return for a name, by server.

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use self::model::{DnsRecordIdentity, DnsRecordModel};
 use crate::actions::dns::{Limits, NameserverStatus, PropagationState, RecordReconciler};
 use crate::provider::{Client, Ha, Unresolved};
-use crate::shared::dns::{explain, fix_for, settings, stopped};
+use crate::resources::dns_client::{explain, fix_for, settings, stopped};
 
 /// The `ha_dns_record` resource.
 pub(crate) struct DnsRecord;

@@ -20,7 +20,7 @@ use tfplugin::path::Path;
 use self::model::EtcdBackupModel;
 use crate::actions::backup::{Destination, RunConfig, Stored, stored, stored_in};
 use crate::engine::Fleet;
-use crate::shared::host_resource::CommonPrivate;
+use crate::lifecycle::host_resource::CommonPrivate;
 
 pub(crate) struct EtcdBackup;
 

@@ -38,9 +38,9 @@ use self::membership::Listed;
 use self::model::{EtcdClusterModel, keys, members};
 pub(super) use self::restore::consumer_fleet;
 use crate::actions::etcd::{Access, HostLayout, HostObservation, RunConfig, ca_statuses};
-use crate::shared::host_key_pins::Locations;
-use crate::shared::host_resource::CommonPrivate;
-use crate::shared::unfinished_hosts::UnfinishedHosts;
+use crate::lifecycle::host_resource::CommonPrivate;
+use crate::lifecycle::unfinished_hosts::UnfinishedHosts;
+use crate::provider::host_key_pins::Locations;
 
 /// The `ha_etcd_cluster` resource.
 pub(crate) struct EtcdCluster;

@@ -13,12 +13,12 @@ use tfplugin::value::Value;
 use time::OffsetDateTime;
 
 use crate::actions::backup::{Stored, stored, stored_in};
+use crate::attributes::etcd_access::{EtcdAccessModel, open};
+use crate::attributes::timestamp::timestamp;
 use crate::engine::Fleet;
+use crate::provider::host_model::{HostModel, known, target};
 use crate::provider::{Client, Ha, Unresolved};
-use crate::shared::etcd_access::{EtcdAccessModel, open};
-use crate::shared::host::{HostModel, known, target};
-use crate::shared::timestamp::timestamp;
-use crate::shared::unusable_hosts;
+use crate::reports::unusable_hosts;
 
 model! {
     /// Snapshots of an `ha_etcd_backup`, as listed in their manifests.

@@ -10,11 +10,12 @@ use tfplugin::value::Value;
 
 use crate::actions::etcd::{MemberReport, Report, status};
 use crate::actions::layer::Layer;
+use crate::attributes::etcd_access::{EtcdAccessModel, open};
+use crate::attributes::timestamp::timestamp;
 use crate::provider::{Client, Ha, Unresolved};
-use crate::shared::etcd_access::{EtcdAccessModel, open};
-use crate::shared::health::{attributes, deadline};
-use crate::shared::timestamp::timestamp;
-use crate::shared::{unusable_hosts, zones};
+use crate::reports::health::{attributes, deadline};
+use crate::reports::unusable_hosts;
+use crate::reports::zones;
 
 model! {
     /// Current state of an etcd cluster, as reported by its members.

@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::model::BalancerAccessModel;
-use crate::shared::host_resource::CommonPrivate;
-use crate::shared::unfinished_hosts::UnfinishedHosts;
+use crate::lifecycle::host_resource::CommonPrivate;
+use crate::lifecycle::unfinished_hosts::UnfinishedHosts;
 
 /// The `ha_load_balancer` resource.
 pub(crate) struct LoadBalancer;

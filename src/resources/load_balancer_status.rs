@@ -14,10 +14,11 @@ use super::load_balancer::BalancerAccessModel;
 use crate::actions::layer::Layer;
 use crate::actions::load_balancer::{KIND, Report, status};
 use crate::engine::Fleet;
+use crate::provider::host_model::{known, target};
 use crate::provider::{Client, Ha, Unresolved};
-use crate::shared::health::{attributes, deadline};
-use crate::shared::host::{known, target};
-use crate::shared::{unusable_hosts, zones};
+use crate::reports::health::{attributes, deadline};
+use crate::reports::unusable_hosts;
+use crate::reports::zones;
 
 model! {
     /// Current state of a load balancer, as reported by its nodes.

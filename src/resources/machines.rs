@@ -25,12 +25,12 @@ use crate::actions::operation::{
 };
 use crate::actions::random_id;
 use crate::engine::{ApprovedChanges, Fleet, chain};
+use crate::lifecycle::operation::failure;
+use crate::provider::host_key_pins::location_of;
+use crate::provider::host_model::target;
 use crate::provider::{Client, Ha, Unresolved};
-use crate::shared::explain::{refused, run};
-use crate::shared::health::deadline;
-use crate::shared::host::target;
-use crate::shared::host_key_pins::location_of;
-use crate::shared::operation::failure;
+use crate::reports::explain::{refused, run};
+use crate::reports::health::deadline;
 
 pub(crate) struct Machines;
 

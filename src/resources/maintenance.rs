@@ -16,14 +16,14 @@ use super::operations::{Layers, validate_work};
 use crate::actions::operation::maintenance::Request;
 use crate::actions::operation::{Operation, perform};
 use crate::actions::random_id;
+use crate::attributes::control_plane_access::ControlPlaneAccessModel;
+use crate::attributes::etcd_access::EtcdAccessModel;
 use crate::engine::ApprovedChanges;
+use crate::lifecycle::operation::local_host_error;
+use crate::provider::host_model::HostModel;
 use crate::provider::{Client, Ha, Unresolved};
-use crate::shared::control_plane_access::ControlPlaneAccessModel;
-use crate::shared::etcd_access::EtcdAccessModel;
-use crate::shared::explain::{explain, refused, run};
-use crate::shared::host::HostModel;
-use crate::shared::operation::local_host_error;
-use crate::shared::unusable_hosts::UnusableHosts;
+use crate::reports::explain::{explain, refused, run};
+use crate::reports::unusable_hosts::UnusableHosts;
 
 const SUMMARY: &str = "The maintenance did not finish";
 

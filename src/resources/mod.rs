@@ -2,6 +2,7 @@
 
 pub(crate) mod control_plane;
 pub(crate) mod control_plane_status;
+pub(crate) mod dns_client;
 pub(crate) mod dns_lookup;
 pub(crate) mod dns_record;
 pub(crate) mod etcd_backup;
@@ -23,8 +24,8 @@ pub(crate) mod unfinished;
 
 use tfplugin::api::Registry;
 
+use crate::lifecycle::host_resource::OnHosts;
 use crate::provider::Ha;
-use crate::shared::host_resource::OnHosts;
 
 /// The provider with everything it serves.
 pub fn registry() -> Registry<Ha> {

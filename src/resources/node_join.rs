@@ -12,9 +12,9 @@ use tfplugin::path::Path;
 use tfplugin::value::{Secret, Value};
 
 use crate::actions::node_pool::create_join_token;
+use crate::attributes::control_plane_access::{ControlPlaneAccessModel, session};
+use crate::attributes::timestamp::timestamp;
 use crate::provider::{Client, Ha, Unresolved};
-use crate::shared::control_plane_access::{ControlPlaneAccessModel, session};
-use crate::shared::timestamp::timestamp;
 
 const DEFAULT_TTL: Duration = Duration::from_hours(1);
 const DISCOVERY_FILE: &str = "/run/kubeadm-discovery.conf";
@@ -30,7 +30,7 @@ model! {
         /// The control plane to join: the `access` attribute of an `ha_control_plane`.
         control_plane: Value<ControlPlaneAccessModel> = required().from_resource(),
         /// Lifetime of the token, from `10m` to `24h`.
-        ttl: Value<Duration> = optional().default("1h").check(crate::shared::client_certificate::ttl()),
+        ttl: Value<Duration> = optional().default("1h").check(crate::validation::client_certificate::ttl()),
         /// The bootstrap token.
         token: Value<Secret<String>> = computed().sensitive(),
         /// Value for `--discovery-token-ca-cert-hash`. That discovery method needs

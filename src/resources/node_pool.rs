@@ -31,22 +31,22 @@ pub(crate) use self::other_pools::tests::sample as other_pool_error;
 use crate::actions::OwnedResource;
 use crate::actions::layer::Layer;
 use crate::actions::node_pool::{HostObservation, KIND, Pool, RunConfig};
+use crate::attributes::hosts::{HostConfig, check_connections, cluster_address};
+use crate::attributes::programs::warn_of_unverified_download;
 use crate::engine::preflight::Needs;
 use crate::engine::{ApprovedChanges, End, Fleet, Stopped, converge, plan_lines};
-use crate::provider::{Client, Unresolved};
-use crate::shared::explain::refused;
-use crate::shared::fleet::{HostSet, RunInputs};
-use crate::shared::health::Refreshed;
-use crate::shared::host_resource::CommonPrivate;
-use crate::shared::host_resource::forecast::expected_failure;
-use crate::shared::host_resource::{
+use crate::lifecycle::fleet::{HostSet, RunInputs};
+use crate::lifecycle::host_resource::CommonPrivate;
+use crate::lifecycle::host_resource::forecast::expected_failure;
+use crate::lifecycle::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
     join, uncleaned_host_warnings, with_recorded,
 };
-use crate::shared::hosts::{HostConfig, check_connections, cluster_address};
-use crate::shared::node_hosts::{check_network, warn_of_unsupported_runtime};
-use crate::shared::programs::warn_of_unverified_download;
-use crate::shared::recorded_config::applied;
+use crate::lifecycle::recorded_config::applied;
+use crate::provider::{Client, Unresolved};
+use crate::reports::explain::refused;
+use crate::reports::health::Refreshed;
+use crate::reports::node_hosts::{check_network, warn_of_unsupported_runtime};
 
 /// Disk space in bytes that a kubelet and a containerd release need.
 const REQUIRED_DISK_BYTES: u64 = 300 << 20;

@@ -18,12 +18,12 @@ use super::load_balancer::BalancerAccessModel;
 use super::node_pool::{DrainModel, NodeHostModel};
 use crate::actions::operation::{Cluster, Operation, SnapshotRequest, maintenance, perform};
 use crate::actions::random_id;
+use crate::attributes::control_plane_access::ControlPlaneAccessModel;
+use crate::attributes::etcd_access::EtcdAccessModel;
 use crate::engine::{self, ApprovedChanges, Run};
+use crate::lifecycle::operation::{check, check_work, failure, keys, ordered_keys};
 use crate::provider::{Client, Ha, Unresolved};
-use crate::shared::control_plane_access::ControlPlaneAccessModel;
-use crate::shared::etcd_access::EtcdAccessModel;
-use crate::shared::explain::run;
-use crate::shared::operation::{check, check_work, failure, keys, ordered_keys};
+use crate::reports::explain::run;
 
 /// The conversion of one action's configuration.
 pub(crate) trait OperationAction: Send + Sync + 'static {

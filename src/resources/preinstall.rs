@@ -16,11 +16,11 @@ use tfplugin::value::Value;
 
 use super::unfinished::warn_of_etcd_cluster;
 use crate::actions::preinstall::{Software, preinstall};
+use crate::attributes::programs::programs;
 use crate::engine::chain;
+use crate::provider::host_model::{HostModel, target};
 use crate::provider::{Client, Ha};
-use crate::shared::host::{HostModel, target};
-use crate::shared::node_hosts::unsupported_runtime;
-use crate::shared::programs::programs;
+use crate::reports::node_hosts::unsupported_runtime;
 
 model! {
     /// Installs the software of new hosts early, so that an apply takes less time: the Kubernetes binaries while etcd is being set up,

@@ -16,11 +16,11 @@ use super::node_pool::NodePool;
 use crate::actions::seen;
 use crate::engine::Fleet;
 use crate::engine::record::Record;
+use crate::lifecycle::host_resource::records::Records;
+use crate::lifecycle::host_resource::unfinished::{self, Leftover, Parent};
+use crate::lifecycle::host_resource::{HostResource, OnHosts};
 use crate::provider::Client;
-use crate::shared::host_resource::records::Records;
-use crate::shared::host_resource::unfinished::{self, Leftover, Parent};
-use crate::shared::host_resource::{HostResource, OnHosts};
-use crate::shared::inventory::{UnfinishedCreate, explained};
+use crate::provider::inventory::{UnfinishedCreate, explained};
 
 type Pending<'a, T> = BoxFuture<'a, Result<T, Diagnostics>>;
 

@@ -13,9 +13,9 @@ use tfplugin::wire::notation::datum;
 use tokio_util::sync::CancellationToken;
 
 use crate::engine::record::Record;
+use crate::lifecycle::host_resource::HostResource;
 use crate::provider::Ha;
 use crate::provider::tests::offline_client;
-use crate::shared::host_resource::HostResource;
 
 /// Returns `object` with the attributes of `edit` added or replaced.
 pub(crate) fn edited(mut object: Json, edit: &Json) -> Json {

@@ -18,13 +18,53 @@ type Layers = &'static [(&'static str, &'static [&'static str])];
 /// The layers of the provider.
 const MAY_USE: Layers = &[
     ("engine", &[]),
+    ("validation", &[]),
     ("actions", &["engine"]),
-    ("provider", &["engine", "actions", "shared"]),
-    ("shared", &["engine", "actions", "provider"]),
+    ("provider", &["engine", "validation", "actions"]),
+    ("reports", &["engine", "validation", "actions", "provider"]),
+    ("attributes", &["engine", "validation", "actions", "provider", "reports"]),
+    ("lifecycle", &["engine", "validation", "actions", "provider", "reports", "attributes"]),
     // `tests` is compiled only for tests, so the compiler keeps it out of the product.
-    ("resources", &["engine", "actions", "provider", "shared", "tests"]),
-    ("commands", &["engine", "actions", "provider", "shared", "resources"]),
-    ("tests", &["engine", "actions", "provider", "shared", "resources", "commands"]),
+    (
+        "resources",
+        &[
+            "engine",
+            "validation",
+            "actions",
+            "provider",
+            "reports",
+            "attributes",
+            "lifecycle",
+            "tests",
+        ],
+    ),
+    (
+        "commands",
+        &[
+            "engine",
+            "validation",
+            "actions",
+            "provider",
+            "reports",
+            "attributes",
+            "lifecycle",
+            "resources",
+        ],
+    ),
+    (
+        "tests",
+        &[
+            "engine",
+            "validation",
+            "actions",
+            "provider",
+            "reports",
+            "attributes",
+            "lifecycle",
+            "resources",
+            "commands",
+        ],
+    ),
 ];
 
 /// The layers of the agent.

@@ -18,9 +18,9 @@ use crate::actions::control_plane::seal_kubeadm_keys;
 use crate::actions::kubeadm::{save_snapshot, stopped_hosts, survey};
 use crate::actions::local_file::{create_file, read_file, replace_file};
 use crate::engine::chain;
+use crate::provider::host_model::{HostModel, target};
+use crate::provider::inventory::explained;
 use crate::provider::{Client, from_saved_settings};
-use crate::shared::host::{HostModel, target};
-use crate::shared::inventory::explained;
 
 /// The interval and the number of checks for stopped API servers. A kubelet kills a pod 30 s after it has noticed its removal.
 const PAUSE: Duration = Duration::from_millis(500);

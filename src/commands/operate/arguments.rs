@@ -10,7 +10,7 @@ use tfplugin::diagnostics::Diagnostic;
 
 use crate::actions::operation::{Cluster, Operation, SnapshotRequest, maintenance};
 use crate::actions::random_id;
-use crate::shared::operation::{key, keys, ordered_keys};
+use crate::lifecycle::operation::{key, keys, ordered_keys};
 
 const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 wrong or unconfirmed request, 3 refused as unsafe, 130 interrupted.
 Ctrl-C stops after the current step.";

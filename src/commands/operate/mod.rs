@@ -16,9 +16,9 @@ pub(super) use self::arguments::Command;
 use self::arguments::Common;
 use crate::actions::operation::{Cluster, Operation, Outcome, Snapshot, perform};
 use crate::engine::{ApprovedChanges, Progress, Run, Stopped};
-use crate::shared::explain::run as new_run;
-use crate::shared::inventory;
-use crate::shared::operation::{check, failure, steps};
+use crate::lifecycle::operation::{check, failure, steps};
+use crate::provider::inventory;
+use crate::reports::explain::run as new_run;
 
 /// The way in which a command has ended. The value is its exit code.
 #[derive(Clone, Copy, Debug, Serialize)]

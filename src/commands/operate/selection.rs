@@ -7,7 +7,7 @@ use planner::name::List;
 
 use crate::actions::operation::Cluster;
 use crate::provider::from_saved_settings;
-use crate::shared::inventory::{Known, explained};
+use crate::provider::inventory::{Known, explained};
 
 /// Returns the cluster that has a resource of this name, or the only cluster. It includes everything that shares a machine with it,
 /// because stopping that machine affects those resources too.

@@ -15,8 +15,8 @@ use crate::actions::control_plane::probe_endpoint;
 use crate::actions::layer::Layer;
 use crate::engine::Fleet;
 use crate::provider::from_saved_settings;
-use crate::shared::health::soon;
-use crate::shared::inventory::{self, Known, explained};
+use crate::provider::inventory::{self, Known, explained};
+use crate::reports::health::soon;
 
 /// The command line.
 #[derive(Debug, clap::Args)]

@@ -8,7 +8,7 @@ use planner::health::{Advisory, Health};
 use serde::Serialize;
 
 use crate::actions::control_plane::Probed;
-use crate::shared::inventory::Known;
+use crate::provider::inventory::Known;
 
 /// Resource types of the layers, from the bottom up, with their headings.
 pub(super) const LAYERS: [(&str, &str); 5] = [

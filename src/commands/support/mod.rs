@@ -23,8 +23,8 @@ use tfplugin::serve::apply_logs;
 use self::report::{report, without_secrets};
 use crate::actions::local_file::create_file;
 use crate::engine::Failures;
+use crate::provider::inventory::{self, Known, PROVIDER, explained};
 use crate::provider::{Client, from_saved_settings};
-use crate::shared::inventory::{self, Known, PROVIDER, explained};
 
 /// Writes the archive into the current directory and prints its path.
 pub(super) fn run() -> ExitCode {

@@ -16,7 +16,7 @@ use crate::actions::layer::Layer;
 use crate::actions::{control_plane, etcd, load_balancer};
 use crate::engine::{Failures, Fleet, chain};
 use crate::provider::Client;
-use crate::shared::inventory::{Known, explained};
+use crate::provider::inventory::{Known, explained};
 
 /// Timeout for the status of a resource, and for the report of each host.
 const TIMEOUT: Duration = Duration::from_mins(1);

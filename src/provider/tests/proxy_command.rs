@@ -3,7 +3,7 @@
 use host::Transport;
 
 use super::*;
-use crate::shared::host::{HostModel, target};
+use crate::provider::host_model::{HostModel, target};
 
 fn command_of(connection: &Connection) -> String {
     format!("{:?}", connection.proxy_command)

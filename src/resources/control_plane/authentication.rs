@@ -12,9 +12,9 @@ use time::OffsetDateTime;
 use crate::actions::control_plane::{IssuerMismatch, RunConfig, issuer_mismatches};
 use crate::engine::Fleet;
 use crate::provider::Unresolved;
-use crate::shared::checks::document_size;
-use crate::shared::explain::refused;
-use crate::shared::pem;
+use crate::reports::explain::refused;
+use crate::validation::checks::document_size;
+use crate::validation::pem;
 
 model! {
     /// Authentication of users through external identity providers.

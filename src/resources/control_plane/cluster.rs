@@ -12,8 +12,8 @@ use tfplugin::model::Model as _;
 use tfplugin::value::{Datum, Value};
 
 use super::model::{ControlPlaneModel, nodes};
-use crate::shared::control_plane_access::ControlPlaneClusterModel;
-use crate::shared::host::HostModel;
+use crate::attributes::control_plane_access::ControlPlaneClusterModel;
+use crate::provider::host_model::HostModel;
 
 /// A refresh updates the list if it has fewer nodes than this. With two, the next plan can replace either of them.
 const ENOUGH: usize = 2;

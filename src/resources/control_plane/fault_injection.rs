@@ -29,7 +29,7 @@ use tfplugin::api::erase_resource;
 
 use super::ControlPlane;
 use crate::actions::control_plane::fake::{ETCD, Machines, Programs, make_etcd};
-use crate::shared::host_resource::OnHosts;
+use crate::lifecycle::host_resource::OnHosts;
 use crate::tests::fake_engine::{self, Fixture, Terraform, scenarios};
 
 /// The addresses at which the provider reaches the nodes.

@@ -10,7 +10,7 @@ use super::model::{ControlPlaneModel, name};
 use super::step_plan::is_alike;
 use super::{ControlPlane, PrivateState, spec};
 use crate::engine::steps_of;
-use crate::shared::host_resource::forecast::unchanged_hosts;
+use crate::lifecycle::host_resource::forecast::unchanged_hosts;
 
 /// Returns the settings with which each API server was last seen. They are current only if `desired` needs no restart of the node.
 pub(super) fn last_settings(

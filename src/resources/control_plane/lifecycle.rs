@@ -24,24 +24,25 @@ use crate::actions::control_plane::{
     ControlPlane as World, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs,
 };
 use crate::actions::layer::Layer;
+use crate::attributes::certificates::certificate_spec;
+use crate::attributes::control_plane_access;
+use crate::attributes::etcd_access;
+use crate::attributes::hosts::HostConfig;
+use crate::attributes::programs::programs;
 use crate::engine::{Fleet, Stopped};
-use crate::provider::{Client, Unresolved};
-use crate::resources::unfinished::remove_dependents;
-use crate::shared::certificates::certificate_spec;
-use crate::shared::fleet::{HostSet, RunInputs, combined_warning};
-use crate::shared::health::Refreshed;
-use crate::shared::host_resource::CommonPrivate;
-use crate::shared::host_resource::instances::replaces_etcd_machine;
-use crate::shared::host_resource::unfinished::Parent;
-use crate::shared::host_resource::{
+use crate::lifecycle::fleet::{HostSet, RunInputs, combined_warning};
+use crate::lifecycle::host_resource::CommonPrivate;
+use crate::lifecycle::host_resource::instances::replaces_etcd_machine;
+use crate::lifecycle::host_resource::unfinished::Parent;
+use crate::lifecycle::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, differs_only_in_transport, known,
     stopped_by_unreachable_hosts, unknown, with_recorded,
 };
-use crate::shared::hosts::HostConfig;
-use crate::shared::network::check_network;
-use crate::shared::programs::programs;
-use crate::shared::recorded_config::applied;
-use crate::shared::{control_plane_access, etcd_access};
+use crate::lifecycle::recorded_config::applied;
+use crate::provider::{Client, Unresolved};
+use crate::reports::health::Refreshed;
+use crate::reports::network::check_network;
+use crate::resources::unfinished::remove_dependents;
 
 /// The result of a run.
 type RunResult = ResultOf<ControlPlane>;

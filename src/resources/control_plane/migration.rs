@@ -12,11 +12,11 @@ use super::ControlPlane;
 use super::model::ControlPlaneModel;
 use crate::actions::control_plane::{KIND, KUBEADM_BUNDLE};
 use crate::actions::kubeadm::stopped_hosts;
+use crate::lifecycle::host_resource::OnHosts;
+use crate::provider::host_model::target;
 use crate::provider::{Client, Unknown, Unresolved};
-use crate::shared::explain::refused;
-use crate::shared::host::target;
-use crate::shared::host_resource::OnHosts;
-use crate::shared::pem;
+use crate::reports::explain::refused;
+use crate::validation::pem;
 
 fn at() -> Path {
     Path::root("migrate_from")

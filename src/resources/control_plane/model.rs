@@ -21,15 +21,15 @@ use super::rotations::{KmsModel, RotationsModel};
 use super::service_endpoints::ServiceEndpointsModel;
 use super::serving::ServingCertificateModel;
 use super::webhooks::{AdmissionModel, AuditWebhookModel, AuthorizationModel};
-use crate::shared::ca_settings::{self, CaModel, CaSettings, generation};
-use crate::shared::certificates::CertificatesModel;
-use crate::shared::checks::{between_of, document_size};
-use crate::shared::control_plane_access::{
+use crate::attributes::ca_settings::{self, CaModel, CaSettings, generation};
+use crate::attributes::certificates::CertificatesModel;
+use crate::attributes::control_plane_access::{
     ControlPlaneAccessHostModel, ControlPlaneAccessModel, ControlPlaneClusterModel,
 };
-use crate::shared::etcd_access::EtcdAccessModel;
-use crate::shared::host::HostModel;
-use crate::shared::hosts::written_address;
+use crate::attributes::etcd_access::EtcdAccessModel;
+use crate::attributes::hosts::written_address;
+use crate::provider::host_model::HostModel;
+use crate::validation::checks::{between_of, document_size};
 
 const EVERYTHING: &str = "all three components";
 const API_SERVER: &str = "API server";
@@ -266,7 +266,7 @@ pub(super) fn complete(model: &mut ControlPlaneModel) {
     let port = model.port.clone();
     let server = |node: &NodeModel| match (written_address(&node.host, &node.address), &port) {
         (Value::Known(address), Value::Known(port)) => {
-            let ip = crate::shared::checks::ip(&address);
+            let ip = crate::validation::checks::ip(&address);
             let at = ip.map(|it| SocketAddr::new(it, *port).to_string());
             Value::Known(at.unwrap_or_else(|| format!("{address}:{port}")))
         }
@@ -352,8 +352,8 @@ mod tests {
     use tfplugin::model::configured;
 
     use super::*;
+    use crate::lifecycle::host_resource::HostResource as _;
     use crate::resources::control_plane::ControlPlane;
-    use crate::shared::host_resource::HostResource as _;
 
     fn model(host: &Json, address: &Json, more: &Json) -> ControlPlaneModel {
         let etcd = json!({

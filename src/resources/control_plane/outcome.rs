@@ -8,9 +8,9 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use super::model::{ControlPlaneModel, NodeModel, name, nodes};
 use super::{ControlPlane, PrivateState, postponement, recovery, remember, spec};
 use crate::actions::former_key;
-use crate::shared::host_resource::instances::record_instance;
-use crate::shared::host_resource::{ResultOf, join, uncleaned_host_warnings};
-use crate::shared::recorded_config::applied;
+use crate::lifecycle::host_resource::instances::record_instance;
+use crate::lifecycle::host_resource::{ResultOf, join, uncleaned_host_warnings};
+use crate::lifecycle::recorded_config::applied;
 
 /// Adds the nodes that serve to the state. Keeps each departing node until its host is cleaned.
 pub(super) fn update_nodes(

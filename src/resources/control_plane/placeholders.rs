@@ -7,10 +7,10 @@ use tfplugin::model::Typed;
 use tfplugin::value::Value;
 
 use super::model::{ComponentModel, ControlPlaneModel, NodeModel, nodes};
-use crate::shared::checks::ip;
-use crate::shared::etcd_access::EtcdAccessModel;
-use crate::shared::hosts::written_address;
-use crate::shared::placeholders::Placeholders;
+use crate::attributes::etcd_access::EtcdAccessModel;
+use crate::attributes::hosts::written_address;
+use crate::attributes::placeholders::Placeholders;
+use crate::validation::checks::ip;
 
 /// Ranges and addresses that cannot collide with real ones. They come from 0.0.0.0/8 and from the IPv6 discard prefix (RFC 6666).
 struct PlaceholderNetwork {

@@ -20,10 +20,10 @@ use super::{ControlPlane, PrivateState};
 use crate::actions::control_plane::HostObservation;
 use crate::actions::{SeenHost as _, former_key, is_former};
 use crate::engine::steps_of;
-use crate::shared::explain::refused;
-use crate::shared::fleet::RunResult;
-use crate::shared::host_resource::ResultOf;
-use crate::shared::recorded_config::applied;
+use crate::lifecycle::fleet::RunResult;
+use crate::lifecycle::host_resource::ResultOf;
+use crate::lifecycle::recorded_config::applied;
+use crate::reports::explain::refused;
 
 /// The observations of a run or a refresh, by fleet key.
 type Observations = BTreeMap<String, HostObservation>;

@@ -5,7 +5,7 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 
 use super::model::ControlPlaneModel;
-use crate::shared::explain::refused;
+use crate::reports::explain::refused;
 
 /// Refuses a new cluster whose pods could not get an address of the family of its nodes and Services. A cluster that is recovered or
 /// migrated has to keep its ranges.

@@ -14,8 +14,8 @@ use super::model::{ControlPlaneModel, nodes};
 use super::rotations::generations;
 use super::{ControlPlane, PrivateState, migration, spec};
 use crate::actions::control_plane::{HostObservation, LastApplied, Recovery, RecoveryError};
+use crate::lifecycle::host_resource::instances::gone_machines;
 use crate::provider::{Client, Unknown, Unresolved};
-use crate::shared::host_resource::instances::gone_machines;
 
 const SUMMARY: &str = "The keys of the control plane cannot be recovered";
 

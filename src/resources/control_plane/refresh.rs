@@ -5,9 +5,9 @@ use super::{ControlPlane, PrivateState, authentication, cluster, imported, recov
 use crate::actions::control_plane::{Access, binding_drift, drift, observe_all, retired_ca_drift};
 use crate::actions::is_former;
 use crate::engine::Fleet;
-use crate::shared::fleet::RunInputs;
-use crate::shared::health::Refreshed;
-use crate::shared::host_resource::InputsOf;
+use crate::lifecycle::fleet::RunInputs;
+use crate::lifecycle::host_resource::InputsOf;
+use crate::reports::health::Refreshed;
 
 pub(super) async fn refresh(
     fleet: &Fleet,

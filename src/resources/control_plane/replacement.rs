@@ -5,8 +5,8 @@ use tfplugin::path::Path;
 
 use super::model::{ControlPlaneModel, nodes};
 use super::{ControlPlane, PrivateState, recovery, spec};
+use crate::lifecycle::host_resource::Tolerance;
 use crate::provider::{Client, Unresolved};
-use crate::shared::host_resource::Tolerance;
 
 /// Refuses a plan that leaves no node with the keys, unless it has opened `recover_from`. Warns about the machines that it cannot check.
 pub(super) fn check(

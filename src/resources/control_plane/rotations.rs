@@ -11,7 +11,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::ControlPlaneModel;
-use crate::shared::explain::refused;
+use crate::reports::explain::refused;
 
 model! {
     /// Generations of keys.

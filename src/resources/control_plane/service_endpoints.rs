@@ -10,7 +10,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::{ControlPlaneModel, nodes};
-use crate::shared::explain::refused;
+use crate::reports::explain::refused;
 
 model! {
     /// Addresses to which the Service `kubernetes` leads.

@@ -8,9 +8,9 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::ControlPlaneModel;
-use crate::shared::checks::document_size;
-use crate::shared::explain::refused;
-use crate::shared::pem::{check_key, clean};
+use crate::reports::explain::refused;
+use crate::validation::checks::document_size;
+use crate::validation::pem::{check_key, clean};
 
 model! {
     /// A serving certificate from an external CA.

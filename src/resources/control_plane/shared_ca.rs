@@ -5,7 +5,7 @@ use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
 
 use super::model::ControlPlaneModel;
-use crate::shared::pem::clean;
+use crate::validation::pem::clean;
 
 /// Refuses a new `ca` that etcd trusts, and warns about a shared CA that is already in use. `is_lost` is true if no node has the keys.
 ///

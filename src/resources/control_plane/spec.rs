@@ -22,14 +22,14 @@ use super::model::{AuditModel, ComponentModel, ControlPlaneModel, name, nodes};
 use super::placeholders::with_placeholders;
 use super::{authentication, rotations, service_endpoints, serving, webhooks};
 use crate::actions::control_plane;
+use crate::attributes::certificates;
+use crate::attributes::hosts::cluster_address;
+use crate::attributes::recipient::parse_recipient;
+use crate::attributes::secret_environment::{WriteOnly, secrets};
+use crate::lifecycle::host_resource::instances::lost_hosts;
 use crate::provider::Unresolved;
-use crate::shared::certificates;
-use crate::shared::explain::refused;
-use crate::shared::host::HostModel;
-use crate::shared::host_resource::instances::lost_hosts;
-use crate::shared::hosts::cluster_address;
-use crate::shared::recipient::parse_recipient;
-use crate::shared::secret_environment::{WriteOnly, secrets};
+use crate::provider::host_model::HostModel;
+use crate::reports::explain::refused;
 
 /// Returns the desired state or the validation errors. Returns `None` if a value is unknown and the known values are valid.
 pub(super) fn desired(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {

@@ -19,8 +19,8 @@ use super::upgrade::Change;
 use super::{ControlPlane, Last, PrivateState, postponement};
 use crate::actions::control_plane::{RemoveRetiredCas, with_generation};
 use crate::engine::{ApprovedChanges, steps_of};
-use crate::shared::host_resource::instances::old_machines;
-use crate::shared::host_resource::{PlannedSteps, possibly_replaced_hosts};
+use crate::lifecycle::host_resource::instances::old_machines;
+use crate::lifecycle::host_resource::{PlannedSteps, possibly_replaced_hosts};
 
 /// Predicts the steps, assuming that every host is reachable and every component is ready. `is_lost` is true if no host has the keys.
 /// `private` holds the findings of the last refresh.

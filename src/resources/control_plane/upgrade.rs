@@ -16,9 +16,10 @@ use super::model::ControlPlaneModel;
 use super::{ControlPlane, spec};
 use crate::actions::backup::backups_of;
 use crate::actions::control_plane::{Usage, usage};
+use crate::attributes::control_plane_access;
+use crate::attributes::etcd_access;
+use crate::lifecycle::host_resource::{OnHosts, is_edited};
 use crate::provider::Client;
-use crate::shared::host_resource::{OnHosts, is_edited};
-use crate::shared::{control_plane_access, etcd_access};
 
 /// The time for which a plan waits for the hosts.
 const TIMEOUT: Duration = Duration::from_secs(15);

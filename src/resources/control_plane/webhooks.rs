@@ -14,7 +14,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::ControlPlaneModel;
-use crate::shared::explain::refused;
+use crate::reports::explain::refused;
 
 /// The longest timeout that API servers accept for an authorization webhook.
 const MAX_TIMEOUT: Duration = Duration::from_secs(30);

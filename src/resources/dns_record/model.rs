@@ -9,7 +9,7 @@ use tfplugin::model::Timeouts;
 use tfplugin::path::Path;
 use tfplugin::value::{Datum, Value};
 
-use crate::shared::checks::between_of;
+use crate::validation::checks::between_of;
 
 model! {
     /// All records of one name and type in a zone, managed by dynamic updates (RFC 2136) on the servers in the provider's `dns`

@@ -22,22 +22,22 @@ use crate::actions::backup::{
     Backups, Destination, HostLayout, HostObservation, KIND, RunConfig, observe_all,
 };
 use crate::actions::layer::Layer;
+use crate::attributes::etcd_access;
+use crate::attributes::hosts::{HostConfig, check_connections, cluster_address, is_machine_known};
 use crate::engine::{Fleet, Stopped, converge, plan_lines};
-use crate::provider::{Client, Unresolved};
-use crate::resources::etcd_snapshots::unreadable_store;
-use crate::shared::etcd_access;
-use crate::shared::fleet::{HostSet, RunInputs};
-use crate::shared::health::Refreshed;
-use crate::shared::host::HostModel;
-use crate::shared::host_key_pins::Locations;
-use crate::shared::host_resource::CommonPrivate;
-use crate::shared::host_resource::forecast::expected_failure;
-use crate::shared::host_resource::{
+use crate::lifecycle::fleet::{HostSet, RunInputs};
+use crate::lifecycle::host_resource::CommonPrivate;
+use crate::lifecycle::host_resource::forecast::expected_failure;
+use crate::lifecycle::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
     uncleaned_host_warnings,
 };
-use crate::shared::hosts::{HostConfig, check_connections, cluster_address, is_machine_known};
-use crate::shared::import::{HostResourceIdentity, ImportTarget};
+use crate::lifecycle::import::{HostResourceIdentity, ImportTarget};
+use crate::provider::host_key_pins::Locations;
+use crate::provider::host_model::HostModel;
+use crate::provider::{Client, Unresolved};
+use crate::reports::health::Refreshed;
+use crate::resources::etcd_snapshots::unreadable_store;
 
 /// The result of a run.
 type RunResult = ResultOf<EtcdBackup>;

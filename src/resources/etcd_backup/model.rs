@@ -8,9 +8,9 @@ use tfplugin::model;
 use tfplugin::model::Timeouts;
 use tfplugin::value::{Datum, Set, Value};
 
-use crate::shared::etcd_access::{EtcdAccessHostModel, EtcdAccessModel};
-use crate::shared::host_resource::instances::replaces_etcd_machine;
-use crate::shared::hosts::is_one_machine;
+use crate::attributes::etcd_access::{EtcdAccessHostModel, EtcdAccessModel};
+use crate::attributes::hosts::is_one_machine;
+use crate::lifecycle::host_resource::instances::replaces_etcd_machine;
 
 model! {
     /// Snapshots of an etcd cluster, which its hosts take on a schedule, whether or not Terraform is running.

@@ -14,11 +14,11 @@ use tfplugin::value::Value;
 use super::model::{EtcdBackupModel, RetentionModel, needs_drill, needs_snapshot};
 use crate::actions::OwnedResource;
 use crate::actions::backup::{Destination, KIND, RunConfig};
+use crate::attributes::recipient::parse_recipient;
+use crate::lifecycle::recorded_config::applied;
+use crate::provider::host_model::known;
 use crate::provider::{Client, Unresolved};
-use crate::shared::explain::refused;
-use crate::shared::host::known;
-use crate::shared::recipient::parse_recipient;
-use crate::shared::recorded_config::applied;
+use crate::reports::explain::refused;
 
 /// Parses `schedule` and `time_zone`. A valid placeholder stands in for an unknown value, so that the other value is still checked.
 pub(super) fn schedule(model: &EtcdBackupModel) -> Result<Schedule, ScheduleError> {

@@ -10,9 +10,9 @@ use planner::name::Name;
 use super::model::{EtcdBackupModel, hosts, needs_drill, needs_snapshot};
 use super::{EtcdBackup, PrivateState};
 use crate::engine::{ApprovedChanges, steps_of};
-use crate::shared::host_resource::forecast::unchanged_hosts;
-use crate::shared::host_resource::{PlannedSteps, with_recorded};
-use crate::shared::recorded_config::applied;
+use crate::lifecycle::host_resource::forecast::unchanged_hosts;
+use crate::lifecycle::host_resource::{PlannedSteps, with_recorded};
+use crate::lifecycle::recorded_config::applied;
 
 /// Predicts the steps, assuming that every host answers and every etcd member is running.
 pub(super) fn step_plan(

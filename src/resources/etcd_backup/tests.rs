@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::*;
 use crate::actions::etcd::fake::Machines;
 use crate::actions::machines::{self, Hosts, SimulatedPrograms};
-use crate::shared::host_resource::{HostResource as _, OnHosts};
+use crate::lifecycle::host_resource::{HostResource as _, OnHosts};
 use crate::tests::fake_engine::Terraform;
 use crate::tests::plans::{self, edited, imported, planned};
 

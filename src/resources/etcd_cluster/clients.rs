@@ -13,11 +13,11 @@ use super::EtcdCluster;
 use super::restore::{self, LOOKUP_TIMEOUT};
 use crate::actions::etcd::{Consumer, check_clients, observe_all, unreachable_clients};
 use crate::engine::Failures;
+use crate::lifecycle::fleet::{RunInputs, fleet};
+use crate::lifecycle::host_resource::forecast::expected_failure;
+use crate::lifecycle::host_resource::{HostResource as _, OnHosts};
 use crate::provider::Client;
-use crate::shared::explain::refused;
-use crate::shared::fleet::{RunInputs, fleet};
-use crate::shared::host_resource::forecast::expected_failure;
-use crate::shared::host_resource::{HostResource as _, OnHosts};
+use crate::reports::explain::refused;
 
 /// Returns the warning, or `None` if there is no obstacle or the hosts do not answer in time.
 pub(super) async fn preview(

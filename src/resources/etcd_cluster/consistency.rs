@@ -15,9 +15,9 @@ use super::model::EtcdClusterModel;
 use super::{EtcdCluster, PrivateState, access, restore, spec};
 use crate::actions::etcd::Inspection;
 use crate::actions::is_former;
+use crate::lifecycle::fleet::{RunInputs, fleet};
+use crate::lifecycle::host_resource::{HostResource as _, InputsOf, OnHosts};
 use crate::provider::Client;
-use crate::shared::fleet::{RunInputs, fleet};
-use crate::shared::host_resource::{HostResource as _, InputsOf, OnHosts};
 
 /// The time for which a plan waits for the comparison of the members, which reads all of their data.
 pub(super) const COMPARISON_TIMEOUT: Duration = Duration::from_mins(5);

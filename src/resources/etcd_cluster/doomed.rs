@@ -11,9 +11,9 @@ use super::restore::LOOKUP_TIMEOUT;
 use super::{EtcdCluster, PrivateState, replacement};
 use crate::actions::etcd::RunConfig;
 use crate::actions::{Recorded, record_name};
+use crate::lifecycle::fleet::fleet;
+use crate::lifecycle::host_resource::instances::{gone_machines, leaving_machines};
 use crate::provider::Client;
-use crate::shared::fleet::fleet;
-use crate::shared::host_resource::instances::{gone_machines, leaving_machines};
 
 /// The machines that a plan takes from the cluster. The sets have keys of `members` in the state.
 #[derive(Default)]

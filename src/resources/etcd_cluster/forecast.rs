@@ -7,7 +7,7 @@ use super::model::EtcdClusterModel;
 use super::step_plan::{elect_leader, with_degraded};
 use super::{EtcdCluster, PrivateState};
 use crate::engine::steps_of;
-use crate::shared::host_resource::forecast::unchanged_hosts;
+use crate::lifecycle::host_resource::forecast::unchanged_hosts;
 
 /// Returns the refusal that an apply would meet. `observed` assumes healthy hosts.
 pub(super) fn refusal(

@@ -51,8 +51,8 @@ mod tests {
 
     use super::*;
     use crate::engine::Stopped;
+    use crate::lifecycle::host_resource::alternative;
     use crate::resources::etcd_cluster::{EtcdCluster, spec};
-    use crate::shared::host_resource::alternative;
     use crate::tests::plans::imported;
 
     fn restored(applied: &Json) -> Result<EtcdClusterModel, Diagnostics> {

@@ -14,11 +14,11 @@ use tfplugin::value::{Datum, Number, Set, Value};
 
 use super::defragmentation::DefragmentationModel;
 use super::restore::{RestoreModel, access_generation};
-use crate::shared::ca_settings::{self, CaModel, CaSettings, generation};
-use crate::shared::certificates::CertificatesModel;
-use crate::shared::etcd_access::{EtcdAccessHostModel, EtcdAccessModel};
-use crate::shared::host::HostModel;
-use crate::shared::hosts::written_address;
+use crate::attributes::ca_settings::{self, CaModel, CaSettings, generation};
+use crate::attributes::certificates::CertificatesModel;
+use crate::attributes::etcd_access::{EtcdAccessHostModel, EtcdAccessModel};
+use crate::attributes::hosts::written_address;
+use crate::provider::host_model::HostModel;
 
 /// Refuses the quotas that only a stored state may have. The planner refuses still smaller ones, and names the likely unit.
 fn usable_quota() -> Check {
@@ -166,7 +166,7 @@ pub(super) fn complete(model: &mut EtcdClusterModel) {
     let endpoint =
         |member: &EtcdMemberModel| match (written_address(&member.host, &member.address), &port) {
             (Value::Known(address), Value::Known(port)) => {
-                let ip = crate::shared::checks::ip(&address);
+                let ip = crate::validation::checks::ip(&address);
                 let at = ip.map(|it| std::net::SocketAddr::new(it, *port).to_string());
                 Value::Known(format!(
                     "https://{}",
@@ -263,8 +263,8 @@ mod tests {
     use tfplugin::model::configured;
 
     use super::*;
+    use crate::lifecycle::host_resource::HostResource as _;
     use crate::resources::etcd_cluster::EtcdCluster;
-    use crate::shared::host_resource::HostResource as _;
 
     fn model(host: &Json, address: &Json, more: &Json) -> EtcdClusterModel {
         let members = json!({"a": {"host": host, "address": address}});

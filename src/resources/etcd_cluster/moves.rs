@@ -5,7 +5,7 @@ use tfplugin::value::Value;
 
 use super::model::{EtcdClusterModel, EtcdMemberModel, members};
 use super::spec::placement;
-use crate::shared::hosts::is_one_machine;
+use crate::attributes::hosts::is_one_machine;
 
 /// Returns true if a member keeps its key and gets another address.
 pub(super) fn changes_address(prior: Option<&EtcdClusterModel>, desired: &Desired) -> bool {

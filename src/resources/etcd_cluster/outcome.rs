@@ -10,9 +10,9 @@ use super::model::{EtcdClusterModel, EtcdMemberModel, members, name};
 use super::{EtcdCluster, PrivateState, remember, replacement, spec};
 use crate::actions::etcd::HostObservation;
 use crate::actions::former_key;
-use crate::shared::host_resource::instances::record_instance;
-use crate::shared::host_resource::{ResultOf, join, uncleaned_host_warnings};
-use crate::shared::recorded_config::applied;
+use crate::lifecycle::host_resource::instances::record_instance;
+use crate::lifecycle::host_resource::{ResultOf, join, uncleaned_host_warnings};
+use crate::lifecycle::recorded_config::applied;
 
 /// Returns the private state after a run.
 pub(super) fn private_state(

@@ -8,7 +8,7 @@ use tfplugin::model::Typed as _;
 use tfplugin::value::Value;
 
 use super::model::{EtcdClusterModel, EtcdMemberModel};
-use crate::shared::placeholders::Placeholders;
+use crate::attributes::placeholders::Placeholders;
 
 /// One version of each minor release, starting with the one that accepts the most flags.
 const VERSIONS: [(u16, &str); 3] = [(6, "3.6.16"), (7, "3.7.3"), (5, "3.5.35")];

@@ -10,15 +10,15 @@ use tfplugin::value::Value;
 
 use super::model::complete;
 use super::{EtcdCluster, forecast, replacement, restore, spec, step_plan, step_text};
-use crate::provider::Client;
-use crate::shared::ca_settings::Known;
-use crate::shared::fleet::combined_warning;
-use crate::shared::host_resource::forecast::{expected_failure, unchanged_hosts};
-use crate::shared::host_resource::{
+use crate::attributes::ca_settings::Known;
+use crate::attributes::hosts::check_connections;
+use crate::attributes::programs::warn_of_unverified_download;
+use crate::lifecycle::fleet::combined_warning;
+use crate::lifecycle::host_resource::forecast::{expected_failure, unchanged_hosts};
+use crate::lifecycle::host_resource::{
     HostResource as _, OnHosts, approve_for_all_hosts, check_create_timeout, is_edited,
 };
-use crate::shared::hosts::check_connections;
-use crate::shared::programs::warn_of_unverified_download;
+use crate::provider::Client;
 
 /// Fills in the planned state and the steps, and returns the errors and warnings.
 pub(super) fn plan(client: &Client, change: &mut Planning<OnHosts<EtcdCluster>>) -> Diagnostics {

@@ -12,9 +12,9 @@ use crate::actions::etcd::{
 };
 use crate::actions::is_former;
 use crate::engine::Fleet;
-use crate::shared::fleet::RunInputs;
-use crate::shared::health::Refreshed;
-use crate::shared::host_resource::InputsOf;
+use crate::lifecycle::fleet::RunInputs;
+use crate::lifecycle::host_resource::InputsOf;
+use crate::reports::health::Refreshed;
 
 pub(super) async fn refresh(
     fleet: &Fleet,

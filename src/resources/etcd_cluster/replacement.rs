@@ -9,8 +9,8 @@ use tfplugin::value::Value;
 use super::degraded::DegradedMember;
 use super::model::{EtcdClusterModel, EtcdMemberModel, keys, members};
 use super::{EtcdCluster, PrivateState, consistency, restore};
-use crate::shared::host_resource::instances::{gone_machines, old_machines};
-use crate::shared::host_resource::{ResultOf, Tolerance};
+use crate::lifecycle::host_resource::instances::{gone_machines, old_machines};
+use crate::lifecycle::host_resource::{ResultOf, Tolerance};
 
 /// The title of the errors for a plan that would lose the quorum.
 pub(super) const TITLE: &str = "Replacing these machines would lose the etcd quorum";

@@ -24,13 +24,13 @@ use super::{EtcdCluster, PrivateState, forecast, moves, spec, step_plan};
 use crate::actions::control_plane;
 use crate::actions::etcd::{Consumer, RestoreRequest};
 use crate::engine::{ApprovedChanges, Failures, Fleet, Stopped, plan_lines, steps_of};
+use crate::lifecycle::host_resource::HostResource as _;
+use crate::lifecycle::host_resource::forecast::expected_failure;
+use crate::lifecycle::host_resource::instances::lost_hosts;
+use crate::lifecycle::import::import_command;
+use crate::provider::host_model::{HostModel, target};
 use crate::provider::{Client, Unresolved};
-use crate::shared::explain::refused;
-use crate::shared::host::{HostModel, target};
-use crate::shared::host_resource::HostResource as _;
-use crate::shared::host_resource::forecast::expected_failure;
-use crate::shared::host_resource::instances::lost_hosts;
-use crate::shared::import::import_command;
+use crate::reports::explain::refused;
 
 model! {
     /// A restore of the cluster's data. Each generation is restored once. The hosts store the generation, so losing the Terraform state

@@ -17,13 +17,13 @@ use super::defragmentation;
 use super::model::{EtcdClusterModel, members, name};
 use super::placeholders::with_placeholders;
 use crate::actions::etcd;
+use crate::attributes::certificates;
+use crate::attributes::hosts::cluster_address;
+use crate::attributes::secret_environment::{WriteOnly, secrets};
+use crate::lifecycle::host_resource::instances::lost_hosts;
 use crate::provider::Unresolved;
-use crate::shared::certificates;
-use crate::shared::explain::refused;
-use crate::shared::host::HostModel;
-use crate::shared::host_resource::instances::lost_hosts;
-use crate::shared::hosts::cluster_address;
-use crate::shared::secret_environment::{WriteOnly, secrets};
+use crate::provider::host_model::HostModel;
+use crate::reports::explain::refused;
 
 /// Returns the validated spec, or the errors in it. Returns `None` if some values are unknown and the known ones are valid.
 pub(super) fn desired(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {

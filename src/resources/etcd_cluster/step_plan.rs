@@ -15,8 +15,8 @@ use super::model::{EtcdClusterModel, EtcdMemberModel, has_same_settings, members
 use super::spec::placement;
 use super::{EtcdCluster, PrivateState, moves};
 use crate::engine::{ApprovedChanges, End, steps_of};
-use crate::shared::host::HostModel;
-use crate::shared::host_resource::{PlannedSteps, possibly_replaced_hosts};
+use crate::lifecycle::host_resource::{PlannedSteps, possibly_replaced_hosts};
+use crate::provider::host_model::HostModel;
 
 /// Predicts the steps of an apply. Assumes that all hosts are reachable and all members are healthy, except for the problems that the
 /// last refresh recorded.

@@ -13,7 +13,7 @@ use tfplugin::schema::Change;
 use super::PrivateState;
 use super::model::{EtcdClusterModel, members};
 use super::spec::placement;
-use crate::shared::host::HostModel;
+use crate::provider::host_model::HostModel;
 
 /// The line before the first step that takes down a serving member. Only the apply observes which members the API servers use.
 const API_SERVERS: &str = "if an API server would lose its last etcd member, restart it first";

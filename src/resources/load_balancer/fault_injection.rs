@@ -20,7 +20,7 @@ use tfplugin::api::erase_resource;
 
 use super::LoadBalancer;
 use crate::actions::load_balancer::fake::Machines;
-use crate::shared::host_resource::OnHosts;
+use crate::lifecycle::host_resource::OnHosts;
 use crate::tests::fake_engine::{
     SimulatedHosts, Terraform, assert_same_state, mask_random_values, some,
 };

@@ -10,8 +10,8 @@ use tfplugin::diagnostics::Diagnostic;
 use super::model::{LoadBalancerModel, nodes};
 use super::{LoadBalancer, PrivateState, spec};
 use crate::engine::{StepPlan, steps_of};
-use crate::shared::host_resource::forecast::unchanged_hosts;
-use crate::shared::host_resource::instances::{leaving_machines, lost_hosts};
+use crate::lifecycle::host_resource::forecast::unchanged_hosts;
+use crate::lifecycle::host_resource::instances::{leaving_machines, lost_hosts};
 
 /// Predicts the steps. `observed` assumes healthy hosts.
 pub(super) fn step_plan(

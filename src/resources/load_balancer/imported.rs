@@ -4,7 +4,7 @@ use tfplugin::diagnostics::Diagnostics;
 
 use super::model::{LoadBalancerModel, complete, nodes};
 use crate::engine::record::Record;
-use crate::shared::recorded_config;
+use crate::lifecycle::recorded_config;
 
 /// Rebuilds the Terraform state from a host's record.
 pub(super) fn restored(record: &Record) -> Result<LoadBalancerModel, Diagnostics> {

@@ -20,20 +20,20 @@ use crate::actions::load_balancer::{
     Balancer, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs, observe_all,
 };
 use crate::actions::{OwnedResource, is_former};
+use crate::attributes::hosts::{HostConfig, check_connections};
 use crate::engine::record::Record;
 use crate::engine::{Fleet, Stopped, converge, plan_lines};
-use crate::provider::{Client, Unresolved};
-use crate::shared::fleet::{HostSet, RunInputs};
-use crate::shared::health::Refreshed;
-use crate::shared::host_key_pins::Locations;
-use crate::shared::host_resource::CommonPrivate;
-use crate::shared::host_resource::forecast::expected_failure;
-use crate::shared::host_resource::{
+use crate::lifecycle::fleet::{HostSet, RunInputs};
+use crate::lifecycle::host_resource::CommonPrivate;
+use crate::lifecycle::host_resource::forecast::expected_failure;
+use crate::lifecycle::host_resource::{
     HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
     join, known,
 };
-use crate::shared::hosts::{HostConfig, check_connections};
-use crate::shared::network::check_network;
+use crate::provider::host_key_pins::Locations;
+use crate::provider::{Client, Unresolved};
+use crate::reports::health::Refreshed;
+use crate::reports::network::check_network;
 
 type RunResult = ResultOf<LoadBalancer>;
 

@@ -11,9 +11,9 @@ use tfplugin::model;
 use tfplugin::model::{Timeouts, same_duration};
 use tfplugin::value::{Datum, Set, Value};
 
-use crate::shared::checks::between_of;
-use crate::shared::host::HostModel;
-use crate::shared::hosts::written_address;
+use crate::attributes::hosts::written_address;
+use crate::provider::host_model::HostModel;
+use crate::validation::checks::between_of;
 
 model! {
     /// A load balancer for Kubernetes API servers: HAProxy or Nginx on existing hosts and, with `virtual_ip`, an address that keepalived
@@ -125,7 +125,7 @@ model! {
         /// Type of check: `https` requests `path` and verifies the certificate, `tcp` only opens a connection.
         protocol: Value<String> = optional().default("https").changes_online().check(one_of(&["https", "tcp"])),
         /// CA certificate of the backends, in PEM. Required with `https`.
-        ca_certificate: Value<String> = optional().changes_online().check(crate::shared::checks::document_size()),
+        ca_certificate: Value<String> = optional().changes_online().check(crate::validation::checks::document_size()),
         /// DNS name that every backend's certificate must contain.
         server_name: Value<String> = optional().default("kubernetes").changes_online().check(text("a DNS name of letters, digits, `-` and `.`, not an IP address", |it| it.parse::<ServerName>().is_ok())),
         /// Path that a healthy backend answers with status 200.

@@ -10,9 +10,9 @@ use super::model::{
     BalancerNodeModel, HealthCheckModel, LoadBalancerModel, ProxyTimeoutsModel, VirtualIpModel,
     nodes,
 };
-use crate::shared::checks::ip;
-use crate::shared::hosts::written_address;
-use crate::shared::placeholders::Placeholders;
+use crate::attributes::hosts::written_address;
+use crate::attributes::placeholders::Placeholders;
+use crate::validation::checks::ip;
 
 /// Placeholder addresses that cannot collide with real ones. They come from 0.0.0.0/8, which has no hosts, or from next to the IPv6
 /// discard prefix (RFC 6666).

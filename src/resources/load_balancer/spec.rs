@@ -20,13 +20,13 @@ use super::model::{
     MetricsAccessModel, ProxyTimeoutsModel, VirtualIpModel, nodes,
 };
 use super::placeholders::with_placeholders;
+use crate::attributes::hosts::cluster_address;
+use crate::lifecycle::host_resource::instances::lost_hosts;
+use crate::lifecycle::recorded_config::{self, duration};
 use crate::provider::Unresolved;
-use crate::shared::checks::ip;
-use crate::shared::explain::refused;
-use crate::shared::host::HostModel;
-use crate::shared::host_resource::instances::lost_hosts;
-use crate::shared::hosts::cluster_address;
-use crate::shared::recorded_config::{self, duration};
+use crate::provider::host_model::HostModel;
+use crate::reports::explain::refused;
+use crate::validation::checks::ip;
 
 /// Returns the validated spec or its errors. Returns `None` if some values are unknown and the known ones are valid.
 pub(super) fn desired(model: &LoadBalancerModel) -> Option<Result<Desired, Diagnostics>> {
@@ -128,8 +128,8 @@ pub(super) fn placement(
 ) -> Result<Placement, Unresolved> {
     let at = Path::root("nodes").key(key);
     let address = cluster_address(host, &node.address, &at)?;
-    let interface = crate::shared::host::known(&node.interface, &at, "interface")?;
-    let priority = crate::shared::host::known(&node.priority, &at, "priority")?;
+    let interface = crate::provider::host_model::known(&node.interface, &at, "interface")?;
+    let priority = crate::provider::host_model::known(&node.priority, &at, "priority")?;
     Ok(Placement {
         address,
         is_local: host.is_local() == Some(true),
@@ -165,7 +165,7 @@ fn protocol(model: &HealthCheckModel, errors: &mut Diagnostics) -> Option<Protoc
             errors.push(error.at(at()).hint(hint));
             return Some(Protocol::Tcp);
         }
-        Some(pem) => CaBundle::new(&crate::shared::pem::readable(pem)),
+        Some(pem) => CaBundle::new(&crate::validation::pem::readable(pem)),
     };
     let (server_name, path) = (model.server_name.known()?, model.path.known()?);
     let (server_name, path) = (server_name.parse().ok()?, path.parse().ok()?);

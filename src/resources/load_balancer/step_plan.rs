@@ -15,8 +15,7 @@ use super::model::{BalancerNodeModel, LoadBalancerModel, nodes};
 use super::spec::desired as specified;
 use super::{LoadBalancer, PrivateState, forecast};
 use crate::engine::{ApprovedChanges, End, steps_of};
-use crate::shared::host::HostModel;
-use crate::shared::host_resource::instances::{new_machines, old_machines};
+use crate::lifecycle::host_resource::instances::{new_machines, old_machines};
 
 /// The predicted steps, the destructive ones that the plan approves, and the refusal that ends the prediction, if any.
 pub(super) struct StepPlan {
@@ -74,17 +73,12 @@ pub(super) fn with_unknown_ca(
 fn add_begun(observed: &mut Observed, begun: &BTreeMap<String, BalancerNodeModel>) {
     for (key, node) in begun {
         let (Ok(name), Some(host)) = (key.parse::<Name>(), node.host.known()) else { continue };
-        let facts = Facts { owner: Owner::Unfinished, ..fresh(machine(host)) };
+        let facts = Facts { owner: Owner::Unfinished, ..fresh(host.machine()) };
         let mut wanted = observed.nodes.values().filter_map(Node::seen);
         if !wanted.any(|it| it.machine == facts.machine) {
             observed.former.entry(name).or_insert_with(|| Node::Seen(Box::new(facts)));
         }
     }
-}
-
-/// Derives a stand-in machine ID from the host's address, port and root directory.
-fn machine(host: &HostModel) -> MachineId {
-    MachineId(format!("{:?} {:?} {:?}", host.address, host.port, host.root))
 }
 
 fn observed(
@@ -95,7 +89,7 @@ fn observed(
     let before = prior.and_then(specified).and_then(Result::ok);
     let hosts = |model: &LoadBalancerModel| -> Vec<(Name, MachineId)> {
         let all = nodes(model);
-        all.filter_map(|(key, it)| Some((key.parse().ok()?, machine(it.host.known()?)))).collect()
+        all.filter_map(|(key, it)| Some((key.parse().ok()?, it.host.known()?.machine()))).collect()
     };
     let old = prior.map(&hosts).unwrap_or_default();
     let replaced = old_machines::<LoadBalancer>(prior, planned);

@@ -7,8 +7,8 @@ use tfplugin::model::Timeouts;
 use tfplugin::path::Path;
 use tfplugin::value::{Datum, Value};
 
+use crate::provider::host_model::HostModel;
 use crate::resources::node_pool::DrainModel;
-use crate::shared::host::HostModel;
 
 model! {
     /// Takes machines out of service before Terraform destroys them: it checks that the cluster can lose them now, drains their nodes,

@@ -12,9 +12,9 @@ use tfplugin::value::Value;
 
 use super::Machines;
 use super::model::{Machine, MachinePoolModel, MachinesModel};
-use crate::shared::host::HostModel;
-use crate::shared::host_key_pins::location_of;
-use crate::shared::host_resource::instances::are_gone;
+use crate::lifecycle::host_resource::instances::are_gone;
+use crate::provider::host_key_pins::location_of;
+use crate::provider::host_model::HostModel;
 
 /// The private data. Only the plan of a replacement has any, and no state keeps it, so every other delete does nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ use tfplugin::value::{Datum, Value};
 use super::model::{KubeletModel, NodePoolModel, TaintModel, nodes};
 use super::runtime;
 use super::spec::{kubelet_fields, typed_fields};
-use crate::shared::explain::refused;
+use crate::reports::explain::refused;
 
 /// Maximum length of a node name. A certificate's common name has at most 64 characters, including the prefix `system:node:`.
 const MAX_NODE_NAME_LENGTH: usize = 52;

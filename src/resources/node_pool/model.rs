@@ -12,8 +12,8 @@ use tfplugin::value::{Datum, Set, Value};
 use super::checks::{is_label_key, is_label_value, is_provider_id, is_registry};
 use super::runtime::{RegistryModel, RuntimeModel};
 use crate::actions::node_pool::DrainPolicy;
-use crate::shared::control_plane_access::ControlPlaneAccessModel;
-use crate::shared::host::HostModel;
+use crate::attributes::control_plane_access::ControlPlaneAccessModel;
+use crate::provider::host_model::HostModel;
 
 pub(super) const ROLLING_RESTART: &str =
     "nodes are drained and restarted, `max_unavailable` at a time";

@@ -17,15 +17,15 @@ use tokio::time::timeout;
 use super::NodePool;
 use super::model::{NodePoolModel, nodes};
 use crate::actions::node_pool::{self, KIND, pool_records};
+use crate::attributes::control_plane_access::session;
+use crate::attributes::hosts::is_machine_known;
 use crate::engine::Fleet;
 use crate::engine::record::Record;
+use crate::lifecycle::host_resource::{HostResource as _, OnHosts};
+use crate::lifecycle::import::import_command;
 use crate::provider::Client;
-use crate::shared::control_plane_access::session;
-use crate::shared::explain::refused;
-use crate::shared::host::{HostModel, target};
-use crate::shared::host_resource::{HostResource as _, OnHosts};
-use crate::shared::hosts::is_machine_known;
-use crate::shared::import::import_command;
+use crate::provider::host_model::{HostModel, target};
+use crate::reports::explain::refused;
 
 /// Maximum wait for a host or for the Kubernetes API. Without an answer the plan passes, and the apply checks again.
 const LIMIT: Duration = Duration::from_secs(15);

@@ -6,8 +6,8 @@ use planner::node_pool::{Files, Health, Refusal};
 use super::{Need, NodePool, PrivateState};
 use crate::actions::node_pool::read;
 use crate::engine::{Fleet, chain};
-use crate::shared::health::Refreshed;
-use crate::shared::host_resource::InputsOf;
+use crate::lifecycle::host_resource::InputsOf;
+use crate::reports::health::Refreshed;
 
 pub(super) async fn refresh(
     fleet: &Fleet,

@@ -14,8 +14,8 @@ use tfplugin::value::Value;
 
 use super::checks::is_domain;
 use super::model::ROLLING_RESTART;
-use crate::shared::checks::{ca_bundle, document_size};
-use crate::shared::explain::refused;
+use crate::reports::explain::refused;
+use crate::validation::checks::{ca_bundle, document_size};
 
 model! {
     /// Settings of containerd.

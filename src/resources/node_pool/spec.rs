@@ -15,11 +15,11 @@ use super::NodePool;
 use super::model::{KubeletModel, NodePoolModel, PoolNodeModel, TaintModel, nodes};
 use crate::actions::OwnedResource;
 use crate::actions::node_pool::RunConfig;
+use crate::attributes::control_plane_access::session;
+use crate::attributes::programs::programs;
+use crate::lifecycle::host_resource::unknown;
+use crate::lifecycle::recorded_config::{object, value_of};
 use crate::provider::{Client, Unresolved};
-use crate::shared::control_plane_access::session;
-use crate::shared::host_resource::unknown;
-use crate::shared::programs::programs;
-use crate::shared::recorded_config::{object, value_of};
 
 /// Returns the planner's desired state, or `None` while a required value is unknown.
 pub(super) fn desired(model: &NodePoolModel) -> Option<Desired> {

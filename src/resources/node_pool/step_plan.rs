@@ -12,11 +12,11 @@ use tfplugin::path::Path;
 
 use super::model::{NodePoolModel, nodes};
 use super::{Need, NodePool, PrivateState, spec};
+use crate::attributes::hosts::{is_machine_known, written_address};
 use crate::engine::{StepPlan, steps_of};
-use crate::shared::explain::refused;
-use crate::shared::host_resource::forecast::unchanged_hosts;
-use crate::shared::host_resource::instances::{gone_machines, new_machines};
-use crate::shared::hosts::{is_machine_known, written_address};
+use crate::lifecycle::host_resource::forecast::unchanged_hosts;
+use crate::lifecycle::host_resource::instances::{gone_machines, new_machines};
+use crate::reports::explain::refused;
 
 /// Predicts the steps, assuming that every host answers and that the control plane has the pool's version. Returns `None` while a
 /// required value is unknown.

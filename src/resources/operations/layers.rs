@@ -8,14 +8,14 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use crate::actions::operation::Cluster;
+use crate::attributes::control_plane_access::{self, ControlPlaneAccessModel};
+use crate::attributes::etcd_access::{self, EtcdAccessModel};
 use crate::engine::Fleet;
+use crate::provider::host_model::target;
 use crate::provider::{Client, Unresolved};
 use crate::resources::load_balancer::BalancerAccessModel;
 use crate::resources::load_balancer_status;
 use crate::resources::node_pool::NodeHostModel;
-use crate::shared::control_plane_access::{self, ControlPlaneAccessModel};
-use crate::shared::etcd_access::{self, EtcdAccessModel};
-use crate::shared::host::target;
 
 /// The attributes `etcd`, `control_plane`, `load_balancer` and `nodes`. Null ones are left out of the cluster.
 #[derive(Default)]

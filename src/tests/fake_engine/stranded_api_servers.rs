@@ -10,9 +10,9 @@ use tfplugin::value::Datum;
 
 use super::{Outcome, Terraform, context};
 use crate::actions::fake_stack::Machines;
+use crate::lifecycle::host_resource::OnHosts;
 use crate::resources::control_plane::ControlPlane;
 use crate::resources::etcd_cluster::EtcdCluster;
-use crate::shared::host_resource::OnHosts;
 use crate::tests::plans::edited;
 
 const NODES: &str = "abc";

@@ -6,7 +6,7 @@ use tfplugin::plan;
 use tfplugin::value::Datum;
 
 use super::{SimulatedHosts, Terraform, context, outcome};
-use crate::shared::host_resource::forecast::EXPECTED_FAILURE;
+use crate::lifecycle::host_resource::forecast::EXPECTED_FAILURE;
 
 /// Returns one line for each warning, as `title: detail`.
 pub(super) fn warnings(diags: &Diagnostics) -> String {

@@ -11,9 +11,17 @@ use tfplugin::wire::notation::datum;
 use tfplugin::{gate, plan};
 
 use super::listed;
+use crate::attributes::control_plane_access;
+use crate::attributes::etcd_access;
+use crate::attributes::programs::{programs, warn_of_unverified_download};
+use crate::lifecycle::host_resource::{self, HostResource, protects};
+use crate::lifecycle::import::{HostResourceIdentity, ImportTarget};
+use crate::provider::host_model;
+use crate::provider::host_model::HostModel;
 use crate::provider::tests::{USUAL, client, configure};
 use crate::provider::{Unknown, Unresolved};
 use crate::resources::control_plane::{self, ControlPlane};
+use crate::resources::dns_client;
 use crate::resources::dns_lookup::DnsLookup;
 use crate::resources::dns_record::DnsRecord;
 use crate::resources::etcd_backup::tests::applied;
@@ -22,11 +30,6 @@ use crate::resources::etcd_cluster::{self, EtcdCluster};
 use crate::resources::etcd_snapshots::EtcdSnapshots;
 use crate::resources::kubeconfig_ephemeral::Kubeconfig;
 use crate::resources::{load_balancer, load_balancer_status};
-use crate::shared::host::HostModel;
-use crate::shared::host_resource::{self, HostResource, protects};
-use crate::shared::import::{HostResourceIdentity, ImportTarget};
-use crate::shared::programs::{programs, warn_of_unverified_download};
-use crate::shared::{control_plane_access, dns, etcd_access, host};
 use crate::tests::plans::planned;
 
 const KEY: &str = "-----BEGIN OPENSSH PRIVATE KEY-----\nx\n";
@@ -93,10 +96,10 @@ fn missing_provider_settings() -> Vec<Diagnostic> {
         error(bare.object_store("backups", &Path::root("store"))),
         error(bare.dns()),
         error(bare.recovery_identity()),
-        error(client(wrong_key, USUAL).dns().and_then(dns::settings)),
+        error(client(wrong_key, USUAL).dns().and_then(dns_client::settings)),
         error(programs(&client(wrong_url, USUAL), Project::Etcd)),
-        error(host::target(&unnamed, "etcd 1", &host, &bare, None)),
-        error(host::target(&unnamed, "etcd-1", &host, &no_file, None)),
+        error(host_model::target(&unnamed, "etcd 1", &host, &bare, None)),
+        error(host_model::target(&unnamed, "etcd-1", &host, &no_file, None)),
         unknown[0].error(),
         unknown[1].error(),
         unknown[0].warning(),

@@ -18,9 +18,9 @@ use super::{listed, s};
 use crate::actions::dns::{NameserverStatus, PropagationState, Stopped};
 use crate::provider::Client;
 use crate::provider::tests::{USUAL, client};
+use crate::resources::dns_client::stopped;
 use crate::resources::dns_lookup::DnsLookup;
 use crate::resources::dns_record::{DnsRecord, propagation_diagnostic};
-use crate::shared::dns::stopped;
 
 fn key() -> Key {
     "example.test/api/A".parse().unwrap()

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use crate::shared::health::dated;
+use crate::reports::health::dated;
 use planner::etcd::{HealthIssue, Obstacle, Refusal};
 use planner::health::clocks::{Offset, check_for_certificates};
 use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Peer, Problem};
@@ -12,14 +12,14 @@ use tfplugin::diagnostics::Diagnostics;
 
 use super::{listed, s};
 use crate::actions::etcd::PlannedSnapshot;
-use crate::resources::etcd_cluster::doomed::Doomed;
-use crate::resources::etcd_cluster::refresh::warning;
-use crate::shared::health::{
-    Refreshed, advice, not_refreshed, report, stays_down, still_down, unhealthy,
-};
-use crate::shared::host_resource::forecast::{
+use crate::lifecycle::host_resource::forecast::{
     destroy_error, failure_warning, obstacles_error, protected_object_warning,
 };
+use crate::reports::health::{
+    Refreshed, advice, not_refreshed, report, stays_down, still_down, unhealthy,
+};
+use crate::resources::etcd_cluster::doomed::Doomed;
+use crate::resources::etcd_cluster::refresh::warning;
 
 const OBJECT: &str = "etcd cluster \"prod\"";
 

@@ -14,11 +14,11 @@ use tfplugin::path::Path;
 use super::{listed, s};
 use crate::actions::node_pool::missing_image_warning;
 use crate::engine::Stopped;
+use crate::lifecycle::host_resource::{HostResource, OnHosts};
+use crate::reports::explain::{explain, refused};
+use crate::reports::unusable_hosts::UnusableHosts;
 use crate::resources::node_pool::NodePool;
 use crate::resources::{maintenance, node_join};
-use crate::shared::explain::{explain, refused};
-use crate::shared::host_resource::{HostResource, OnHosts};
-use crate::shared::unusable_hosts::UnusableHosts;
 use crate::tests::plans::{edited, planned};
 
 pub(super) async fn all() -> Vec<String> {
@@ -76,7 +76,7 @@ fn host_warnings() -> Vec<tfplugin::diagnostics::Diagnostic> {
     use planner::node_pool::firewall::{KUBELET_PORT, commands};
 
     use crate::actions::node_pool::network::ActiveFirewall;
-    use crate::shared::node_hosts::{firewall_warning, unsupported_runtime};
+    use crate::reports::node_hosts::{firewall_warning, unsupported_runtime};
 
     let (pods, services) = (["10.244.0.0/16".parse().unwrap()], ["10.96.0.0/12".parse().unwrap()]);
     let firewalls = [Firewall::Firewalld, Firewall::Ufw].map(|kind| {

@@ -17,11 +17,11 @@ use tfplugin::value::Value;
 use super::{listed, s};
 use crate::actions::operation::{Departure, Operation, Outcome, SnapshotRequest};
 use crate::engine::Stopped;
+use crate::lifecycle::operation::{check, failure, key};
 use crate::provider::tests::offline_client;
+use crate::reports::zones;
 use crate::resources::operations::Layers;
 use crate::resources::{control_plane, kubeconfig_ephemeral, machines};
-use crate::shared::operation::{check, failure, key};
-use crate::shared::zones;
 
 pub(super) fn all() -> Vec<String> {
     let mut found = wrong_requests();

@@ -337,5 +337,5 @@ pub(super) fn of_ca_rotations() -> Vec<String> {
         R::SameChain,
     ];
     let errors = others.into_iter().chain(unusable).map(|it| it.to_string());
-    errors.chain(listed(crate::shared::ca_settings::tests::unusable_ca())).collect()
+    errors.chain(listed(crate::attributes::ca_settings::tests::unusable_ca())).collect()
 }

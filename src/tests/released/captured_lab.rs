@@ -14,10 +14,10 @@ use testkit::hosts::{Around, Failure, FakeHost};
 use tokio::io::DuplexStream;
 
 use super::{host_with_files, private, stored_in};
+use crate::lifecycle::host_resource::HostResource as _;
 use crate::provider::Client;
 use crate::resources::node_pool::NodePool;
 use crate::resources::registry;
-use crate::shared::host_resource::HostResource as _;
 use crate::tests::fake_engine::{SimulatedHosts, Terraform};
 
 /// A release, named by its commit.

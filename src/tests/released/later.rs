@@ -33,14 +33,14 @@ use super::{
 use crate::actions::holders;
 use crate::actions::node_pool::{DrainPolicy, Pool};
 use crate::actions::operation::maintenance::{self, Maintenance};
+use crate::attributes::etcd_access;
 use crate::engine::record::Record;
 use crate::engine::{ApprovedChanges, Fleet, Run, World as _};
+use crate::lifecycle::host_resource::HostResource;
+use crate::reports::explain::run;
 use crate::resources::maintenance::HostMaintenance;
 use crate::resources::node_pool::NodePool;
 use crate::resources::operations::Layers;
-use crate::shared::etcd_access;
-use crate::shared::explain::run;
-use crate::shared::host_resource::HostResource;
 use crate::tests::fake_engine::Terraform;
 
 const PKI: &str = "hosts/a/etc/kubernetes-prod/pki";

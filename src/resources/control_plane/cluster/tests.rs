@@ -10,13 +10,13 @@ use tfplugin::value::{Datum, Value};
 use tokio_util::sync::CancellationToken;
 
 use crate::actions::control_plane::fake::Machines;
+use crate::attributes::control_plane_access::ControlPlaneClusterModel;
+use crate::lifecycle::host_resource::OnHosts;
 use crate::resources::control_plane::fault_injection::{new_engine, plain};
 use crate::resources::control_plane::model::ControlPlaneModel;
 use crate::resources::control_plane::tests::applied;
 use crate::resources::control_plane::{ControlPlane, PrivateState};
 use crate::resources::kubeconfig_ephemeral::{Kubeconfig, KubeconfigModel};
-use crate::shared::control_plane_access::ControlPlaneClusterModel;
-use crate::shared::host_resource::OnHosts;
 use crate::tests::fake_engine::Terraform;
 use crate::tests::plans::{edited, planned};
 

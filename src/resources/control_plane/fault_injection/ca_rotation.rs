@@ -1,7 +1,7 @@
 //! CA rotations that are refused, reversed, interrupted, or overtaken by an expiry.
 
 use super::*;
-use crate::shared::ca_settings::tests::{as_json, constrain, expire, own_ca};
+use crate::attributes::ca_settings::tests::{as_json, constrain, expire, own_ca};
 
 const PKI: &str = "/etc/kubernetes-prod/pki";
 

@@ -94,7 +94,7 @@ async fn allows_unknown_issuers() {
 
 #[test]
 fn imports_issuers() {
-    let recorded = crate::shared::recorded_config::applied(&applied(&issuers(NEW, &[OLD])).0);
+    let recorded = crate::lifecycle::recorded_config::applied(&applied(&issuers(NEW, &[OLD])).0);
     let state = plans::imported::<ControlPlane>("prod@192.0.2.1", &Json::Object(recorded)).unwrap();
     let desired = spec::desired(&state).unwrap().unwrap();
     assert_eq!(desired.issuer, Some(NEW.parse().unwrap()));

@@ -17,8 +17,8 @@ use tfplugin::value::{Datum, Value};
 use super::model::complete;
 use super::*;
 use crate::engine::ApprovedChanges;
+use crate::lifecycle::host_resource::OnHosts;
 use crate::provider::tests::{USUAL, client};
-use crate::shared::host_resource::OnHosts;
 use crate::tests::plans::{self, edited, expect, planned};
 
 const PEM: &str = "-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n";

@@ -10,8 +10,8 @@ use tfplugin::api::erase_resource;
 
 use super::{Idle, backup, cluster, members, plan_of, reported};
 use crate::actions::machines::Machines;
+use crate::lifecycle::host_resource::OnHosts;
 use crate::resources::etcd_backup::EtcdBackup;
-use crate::shared::host_resource::OnHosts;
 use crate::tests::fake_engine::{Outcome, Terraform};
 use crate::tests::plans::expect;
 

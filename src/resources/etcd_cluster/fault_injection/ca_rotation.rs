@@ -1,7 +1,7 @@
 //! The end of a CA rotation while a control plane uses the cluster, and after the previous CA has expired.
 
 use super::*;
-use crate::shared::ca_settings::tests::expire;
+use crate::attributes::ca_settings::tests::expire;
 
 const DIRECTORY: &str = "/etc/etcd-prod";
 

@@ -21,8 +21,8 @@ use serde_json::{Value as Json, json};
 use tfplugin::api::erase_resource;
 
 use crate::actions::etcd::fake::Machines;
+use crate::lifecycle::host_resource::OnHosts;
 use crate::resources::etcd_cluster::EtcdCluster;
-use crate::shared::host_resource::OnHosts;
 use crate::tests::fake_engine::{self, Fixture, Terraform};
 
 /// The addresses at which the provider connects to the hosts.

@@ -17,15 +17,15 @@ use super::guard::confirm;
 use super::{explain, has_usable_quorum, raises_generation, request};
 use crate::actions::etcd::{RestoreRequest, Source};
 use crate::actions::is_former;
+use crate::lifecycle::fleet::{combined_warning, fleet};
+use crate::lifecycle::host_resource::forecast::failure_warning;
+use crate::lifecycle::host_resource::{HostResource as _, InputsOf, OnHosts};
+use crate::provider::host_model::target;
 use crate::provider::{Client, Unresolved};
 use crate::resources::etcd_cluster::consistency::{COMPARISON_TIMEOUT, inspect};
 use crate::resources::etcd_cluster::doomed::Doomed;
 use crate::resources::etcd_cluster::model::{EtcdClusterModel, keys, members};
 use crate::resources::etcd_cluster::{EtcdCluster, PrivateState};
-use crate::shared::fleet::{combined_warning, fleet};
-use crate::shared::host::target;
-use crate::shared::host_resource::forecast::failure_warning;
-use crate::shared::host_resource::{HostResource as _, InputsOf, OnHosts};
 
 /// The time for which a plan waits for the hosts and the object store.
 pub(in crate::resources::etcd_cluster) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);

@@ -15,7 +15,7 @@ use tfplugin::value::Datum;
 use super::model::complete;
 use super::*;
 use crate::engine::ApprovedChanges;
-use crate::shared::host_resource::{OnHosts, protects};
+use crate::lifecycle::host_resource::{OnHosts, protects};
 use crate::tests::plans::{self, edited, expect, planned};
 
 /// Builds `members` from single-letter names, each on its own machine.

@@ -182,7 +182,7 @@ async fn announces_possible_restart_of_api_servers() {
 async fn lists_removal_of_dead_member_first() {
     let dead = std::collections::BTreeSet::from(["a".to_owned()]);
     let private = PrivateState {
-        common: crate::shared::host_resource::CommonPrivate {
+        common: crate::lifecycle::host_resource::CommonPrivate {
             unreachable: dead.clone(),
             ..Default::default()
         },

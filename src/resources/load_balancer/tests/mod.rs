@@ -11,7 +11,7 @@ use tfplugin::value::Datum;
 use super::model::{LoadBalancerModel, complete};
 use super::*;
 use crate::actions::load_balancer::network_needs;
-use crate::shared::host_resource::OnHosts;
+use crate::lifecycle::host_resource::OnHosts;
 use crate::tests::plans::{self, edited, expect, planned};
 
 /// Builds the named nodes, each on its own host.

@@ -16,7 +16,7 @@ use self::cluster::{API_CERTIFICATE, Cluster, KUBELET, Processes, processes};
 use super::NodePool;
 use crate::actions::machines::Machines;
 use crate::actions::stamp_path;
-use crate::shared::host_resource::OnHosts;
+use crate::lifecycle::host_resource::OnHosts;
 use crate::tests::fake_engine::{Fixture, Scenario, Terraform, scenarios};
 
 /// The host of the control plane, followed by those of `w1` and `w2`.

@@ -14,12 +14,12 @@ use tokio_util::sync::CancellationToken;
 use super::address;
 use super::hazards::{Cloud, Maintenance};
 use crate::actions::fake_stack::Machines;
+use crate::lifecycle::host_resource::OnHosts;
+use crate::lifecycle::host_resource::forecast::EXPECTED_FAILURE;
 use crate::provider::Client;
 use crate::resources::control_plane::ControlPlane;
 use crate::resources::etcd_backup::EtcdBackup;
 use crate::resources::etcd_cluster::EtcdCluster;
-use crate::shared::host_resource::OnHosts;
-use crate::shared::host_resource::forecast::EXPECTED_FAILURE;
 use crate::tests::fake_engine::{Terraform, cancellable};
 
 /// The arguments of the three resources.

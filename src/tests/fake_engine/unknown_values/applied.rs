@@ -8,11 +8,11 @@ use tfplugin::value::Datum;
 use super::planned::{RECIPIENT, balancer, hosts};
 use super::{Case, assert_none};
 use crate::actions::{fake_stack, load_balancer};
+use crate::lifecycle::host_resource::OnHosts;
 use crate::resources::control_plane::ControlPlane;
 use crate::resources::etcd_backup::EtcdBackup;
 use crate::resources::etcd_cluster::EtcdCluster;
 use crate::resources::load_balancer::LoadBalancer;
-use crate::shared::host_resource::OnHosts;
 use crate::tests::fake_engine::{SimulatedHosts, Terraform, context};
 use crate::tests::plans::edited;
 

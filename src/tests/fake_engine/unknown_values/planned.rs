@@ -8,6 +8,7 @@ use tfplugin::api::{AnyResource, erase_resource};
 use tfplugin::value::Datum;
 
 use super::{Case, assert_none, try_plan};
+use crate::lifecycle::host_resource::OnHosts;
 use crate::provider::Client;
 use crate::provider::tests::offline_client;
 use crate::resources::control_plane::ControlPlane;
@@ -21,7 +22,6 @@ use crate::resources::load_balancer::LoadBalancer;
 use crate::resources::maintenance::HostMaintenance;
 use crate::resources::node_pool::NodePool;
 use crate::resources::preinstall::Preinstall;
-use crate::shared::host_resource::OnHosts;
 use crate::tests::fake_engine::Terraform;
 use crate::tests::plans::edited;
 

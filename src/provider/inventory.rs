@@ -1,0 +1,294 @@
+//! The local inventory: the resources that were applied or refreshed on this machine, and how to reach their hosts. The commands
+//! `status` and `support` read it. Each resource is one file below the log directory. The files hold no secrets; those come from the
+//! environment.
+#![expect(clippy::disallowed_methods, reason = "reads the inventory directory")]
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use planner::operation::Role;
+use planner::zones::{Asset, Risk, Zones};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+use sha256::{Sha256, hex};
+use tfplugin::diagnostics::Diagnostics;
+use tfplugin::serve::log_directory;
+
+use super::host_key_pins::HostKeyPins;
+use crate::actions::local_file::{create_file, remove_file, replace_file};
+use crate::engine::record::Record;
+
+/// The short name of the provider, as in `terraform-provider-ha`.
+pub(crate) const PROVIDER: &str = "ha";
+
+/// The key in the `access` of a backup that is true if the snapshots are kept on the hosts.
+pub(crate) const KEEPS_SNAPSHOTS: &str = "keeps_snapshots";
+
+/// The inventory entry of one resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Known {
+    /// The Terraform type, such as `ha_etcd_cluster`.
+    pub(crate) resource: String,
+    /// The login settings from the provider block, without secrets.
+    pub(crate) provider: Json,
+    /// The resource's attribute `access`. For a resource without that attribute, an object with `name` and `hosts` in the same form, and
+    /// with `cluster`.
+    pub(crate) access: Json,
+}
+
+impl Known {
+    /// Returns the name of the resource.
+    pub(crate) fn name(&self) -> &str {
+        self.access["name"].as_str().unwrap_or_default()
+    }
+
+    /// Returns the name of the etcd cluster of a backup, or of the control plane of a node pool.
+    pub(crate) fn cluster(&self) -> Option<&str> {
+        self.access["cluster"].as_str()
+    }
+
+    /// Returns the endpoint of a control plane.
+    pub(crate) fn endpoint(&self) -> Option<&str> {
+        self.access["endpoint"].as_str().filter(|_| self.resource == "ha_control_plane")
+    }
+
+    /// Lists the name and the SSH address of each host.
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = (&str, &str)> {
+        let hosts = self.access["hosts"].as_object().into_iter().flatten();
+        hosts.map(|(name, it)| (name.as_str(), it["host"]["address"].as_str().unwrap_or_default()))
+    }
+
+    /// Returns the kind of layer, unless the resource is a backup or a node pool.
+    pub(crate) fn role(&self) -> Option<Role> {
+        match self.resource.as_str() {
+            "ha_etcd_cluster" => Some(Role::Etcd),
+            "ha_control_plane" => Some(Role::ControlPlane),
+            "ha_load_balancer" => Some(Role::LoadBalancer),
+            _ => None,
+        }
+    }
+
+    /// Returns the zone of each host.
+    pub(crate) fn zones(&self) -> Zones {
+        let hosts = self.access["hosts"].as_object().into_iter().flatten();
+        let zone = |entry: &Json| entry["host"]["zone"].as_str().map(str::to_owned);
+        Zones(hosts.map(|(name, entry)| (name.clone(), zone(entry))).collect())
+    }
+
+    /// Returns the zone whose loss the resource would not survive, if there is one.
+    pub(crate) fn zone_risk(&self) -> Option<Risk> {
+        let asset = match self.role() {
+            Some(Role::Etcd) => Asset::Quorum,
+            Some(Role::ControlPlane) => Asset::ApiServers,
+            Some(Role::LoadBalancer) => Asset::LoadBalancers,
+            None if self.access[KEEPS_SNAPSHOTS] == true => Asset::Snapshots,
+            None => return None,
+        };
+        self.zones().risk(asset)
+    }
+}
+
+/// A create that has begun, and is not known to have finished.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UnfinishedCreate {
+    /// The record that it writes to its hosts. A create that resumes an earlier one writes the ID of that one instead.
+    pub(crate) record: Record,
+    pub(crate) host_keys: HostKeyPins,
+}
+
+/// The inventory entry of an unfinished create.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct NotedCreate {
+    /// The login settings from the provider block, without secrets.
+    pub(crate) provider: Json,
+    pub(crate) create: UnfinishedCreate,
+}
+
+/// Reads the inventory of the current user.
+///
+/// # Errors
+/// Fails if the directory cannot be read or the inventory is empty.
+pub(crate) fn known() -> io::Result<Vec<Known>> {
+    let known = Inventory::new(&log_directory(PROVIDER)?, Json::Null).all()?;
+    let text = "No resources are known for this user on this machine. Run `terraform plan` first.";
+    if known.is_empty() { Err(io::Error::other(text)) } else { Ok(known) }
+}
+
+/// Formats the errors of [`Known::open`], one line for each.
+pub(crate) fn explained(errors: &Diagnostics) -> String {
+    let lines = errors.iter().map(|it| format!("{}: {}\n", it.summary(), it.detail()));
+    lines.collect::<Vec<_>>().concat()
+}
+
+/// The directory of inventory entries, and the login settings to store in new entries.
+#[derive(Clone, Debug)]
+pub(crate) struct Inventory {
+    directory: PathBuf,
+    /// The directory of the unfinished creates.
+    creates: PathBuf,
+    provider: Json,
+}
+
+impl Inventory {
+    /// Creates an inventory below the log directory `logs`. `provider` holds the settings of the provider block, without secrets.
+    pub(crate) fn new(logs: &Path, provider: Json) -> Self {
+        Self { directory: logs.join("objects"), creates: logs.join("unfinished"), provider }
+    }
+
+    /// Saves the entry of a resource, with the SSH keys that its hosts presented. A host that did not answer keeps its earlier key, unless
+    /// its machine was replaced. No apply depends on the entry, so a failure is only logged.
+    pub(crate) fn keep(
+        &self,
+        resource: &str,
+        id: &str,
+        mut access: Json,
+        host_keys: &BTreeMap<String, String>,
+    ) {
+        let path = self.path(resource, id);
+        let before: Option<Known> = read(&path);
+        let noted_key = |key: &str, transport: &Json| {
+            let noted = &before.as_ref()?.access["hosts"][key]["host"];
+            let (was, is) = (&noted["instance_id"], &transport["instance_id"]);
+            let is_replaced = !was.is_null() && !is.is_null() && was != is;
+            let is_same = noted["address"] == transport["address"] && !is_replaced;
+            noted["host_key"].as_str().filter(|_| is_same)
+        };
+        for (key, host) in access["hosts"].as_object_mut().into_iter().flatten() {
+            let shown = host_keys.get(key).map(String::as_str).or(noted_key(key, &host["host"]));
+            if let (Some(shown), true) = (shown, host["host"]["host_key"].is_null()) {
+                host["host"]["host_key"] = shown.into();
+            }
+        }
+        let known =
+            Known { resource: resource.to_owned(), provider: self.provider.clone(), access };
+        if before.as_ref() != Some(&known)
+            && let Err(error) = write(&path, &known)
+        {
+            tracing::warn!(%error, "could not save the resource in the local inventory, which `status` and `support` read");
+        }
+    }
+
+    /// Removes the entry of a destroyed resource.
+    pub(crate) fn forget(&self, resource: &str, id: &str) {
+        if let Err(error) = remove_file(&self.path(resource, id)) {
+            tracing::warn!(%error, "could not remove the destroyed resource from the local inventory");
+        }
+    }
+
+    /// Returns all entries, sorted by resource type. Unreadable entries are skipped.
+    pub(crate) fn all(&self) -> io::Result<Vec<Known>> {
+        read_all(&self.directory)
+    }
+
+    /// Records on this machine that a create has begun, so that a destroy or `abandon` can find its hosts. Logs a failed write.
+    pub(crate) fn keep_create(&self, create: &UnfinishedCreate) {
+        let entry = NotedCreate { provider: self.provider.clone(), create: create.clone() };
+        if let Err(error) = write(&self.path_of_create(create), &entry) {
+            tracing::warn!(%error, "could not save the create in the local inventory, which `abandon` reads");
+        }
+    }
+
+    /// Removes the entry of a create, if there is one.
+    pub(crate) fn forget_create(&self, create: &UnfinishedCreate) {
+        // An entry that stays is harmless, because the hosts are asked before it is used.
+        let _ = remove_file(&self.path_of_create(create));
+    }
+
+    /// Returns the entries of the unfinished creates. Unreadable entries are skipped.
+    pub(crate) fn creates(&self) -> io::Result<Vec<NotedCreate>> {
+        read_all(&self.creates)
+    }
+
+    /// Returns the same path for all attempts with one configuration.
+    fn path_of_create(&self, create: &UnfinishedCreate) -> PathBuf {
+        let Record { kind, name, applied, .. } = &create.record;
+        let digest = Sha256::digest(serde_json::json!([kind, name, applied]).to_string());
+        self.creates.join(format!("{}.json", hex(&digest)))
+    }
+
+    fn path(&self, resource: &str, id: &str) -> PathBuf {
+        let id: String = id.chars().filter(char::is_ascii_alphanumeric).collect();
+        self.directory.join(format!("{resource}-{id}.json"))
+    }
+}
+
+fn read_all<T: DeserializeOwned>(directory: &Path) -> io::Result<Vec<T>> {
+    let entries = match fs::read_dir(directory) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) => return Err(error),
+    };
+    let mut paths = entries.map(|it| Ok(it?.path())).collect::<io::Result<Vec<_>>>()?;
+    paths.sort();
+    Ok(paths.iter().filter_map(|it| read(it)).collect())
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
+    serde_json::from_slice(&fs::read(path).ok()?).ok()
+}
+
+fn write(path: &Path, entry: &impl Serialize) -> io::Result<()> {
+    let text = serde_json::to_vec_pretty(entry)?;
+    match create_file(path, &text) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => replace_file(path, &text),
+        created => created,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+    use tfplugin::model::configured;
+    use tfplugin::value::Value;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::provider::host_model::HostModel;
+
+    const PIN: &str =
+        "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhscHR4f";
+
+    #[test]
+    fn forgets_key_of_replaced_machine() {
+        let home = tempfile::tempdir().unwrap();
+        let inventory = Inventory::new(home.path(), Json::Null);
+        let key_after = |id: &str, shown: &BTreeMap<String, String>| {
+            let access = json!({"hosts": {"a": {"host": {"address": "h", "instance_id": id}}}});
+            inventory.keep("ha_etcd_cluster", "1", access, shown);
+            inventory.all().unwrap()[0].access["hosts"]["a"]["host"]["host_key"].clone()
+        };
+        assert_eq!(key_after("old", &BTreeMap::from([("a".to_owned(), PIN.to_owned())])), PIN);
+        assert_eq!(key_after("old", &BTreeMap::new()), PIN);
+        assert_eq!(key_after("new", &BTreeMap::new()), Json::Null);
+    }
+
+    #[test]
+    fn keeps_access_until_destroy() {
+        let home = tempfile::tempdir().unwrap();
+        let inventory = Inventory::new(home.path(), json!({"ssh": {"user": "ops"}}));
+        assert!(inventory.all().unwrap().is_empty());
+        let access = json!({
+            "id": "1", "name": "prod", "ca_certificate": "x", "endpoints": ["https://10.0.0.1:2379"],
+            "hosts": {"a": {"host": {"address": "10.0.0.1", "port": 2222}, "address": "10.0.0.1"}},
+        });
+        let shown = BTreeMap::from([("a".to_owned(), PIN.to_owned())]);
+        // The second time, the host does not answer.
+        for shown in [shown, BTreeMap::new()] {
+            inventory.keep("ha_etcd_cluster", "1-a", access.clone(), &shown);
+        }
+        let all = inventory.all().unwrap();
+        let [known] = all.as_slice() else { panic!("{all:?}") };
+        assert_eq!((known.resource.as_str(), known.name()), ("ha_etcd_cluster", "prod"));
+        assert_eq!(known.provider["ssh"]["user"], "ops");
+        let host: HostModel = configured(&known.access["hosts"]["a"]["host"]).unwrap();
+        assert_eq!((host.port, host.host_key), (Value::Known(2222), Value::Known(PIN.to_owned())));
+        let path = home.path().join("objects/ha_etcd_cluster-1a.json");
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        inventory.forget("ha_etcd_cluster", "1-a");
+        assert!(inventory.all().unwrap().is_empty());
+    }
+}
