@@ -80,7 +80,7 @@ impl NewFile {
         if path.symlink_metadata().is_ok() {
             return Err(io::Error::new(
                 io::ErrorKind::AlreadyExists,
-                "it exists, and is not overwritten",
+                "the path already exists, and is not overwritten. Choose another path",
             ));
         }
         let temporary = temporary_path(path)?;

@@ -35,7 +35,7 @@ pub enum Stopped {
     #[error("cannot check the hosts")]
     StateUnknown(#[source] HostError),
     /// The machines that replace those of these hosts did not become usable. Nothing was changed.
-    #[error("cannot check the hosts {}, whose machines were replaced", List(.0))]
+    #[error("the machines of {} were replaced, and the new machines cannot be used", List(.0))]
     NewMachinesUnusable(Vec<String>),
     /// A step succeeded, but the planner keeps requesting it. Repeating the step would not help.
     #[error("the step \"{step}\" succeeded{} but had no lasting effect", how_often(*times))]

@@ -77,8 +77,10 @@ pub(crate) fn check(cluster: &Cluster, operation: &Operation) -> Result<(), Diag
             Role::LoadBalancer => "load balancer",
         };
         if layers.is_empty() {
-            let detail = format!("The operation needs the hosts of the {noun}, but none is known.");
-            return Err(Diagnostic::error("The cluster lacks a layer", detail));
+            let detail = format!(
+                "No host of the {noun} is known. Check that the cluster has this component."
+            );
+            return Err(Diagnostic::error("The operation found no hosts", detail));
         }
         let all: BTreeSet<String> = layers.into_values().flatten().collect();
         if let Some(host) = operation.named_hosts().difference(&all).next() {

@@ -67,6 +67,8 @@ mod tests {
     use std::collections::{BTreeMap, HashMap};
     use std::sync::Arc;
 
+    use std::time::Duration;
+
     use host::Hosts;
     use serde_json::json;
     use testkit::hosts::{FakeHost, connectors};

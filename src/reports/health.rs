@@ -131,7 +131,8 @@ pub(crate) fn unhealthy(
 
 /// Returns the warning for a plan whose `drift` another provider version has written.
 pub(crate) fn not_refreshed(object: &str) -> Diagnostic {
-    let detail = "Another provider version has written `drift`, and this plan has not refreshed it. The plan may lack steps, and its apply stops before any step that removes a host or moves data aside.";
+    let detail = "The attribute `drift` in the state comes from another provider version, and this plan has not refreshed \
+        the resource. The plan may lack steps, and its apply stops before any step that removes a host or moves data aside.";
     Diagnostic::warning(format!("{object} was not refreshed"), detail)
         .hint("Plan without `-refresh=false`.")
 }

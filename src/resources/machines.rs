@@ -253,7 +253,8 @@ async fn settle(client: &Client, state: &MachinesModel, context: &Context) -> Di
 }
 
 pub(crate) fn unsettled(host: &str, reason: &str) -> Diagnostic {
-    let detail = format!("The last step has failed: {reason}.");
+    let detail =
+        format!("Cannot return the host to service, or clear its out-of-service mark: {reason}.");
     Diagnostic::warning(format!("{host} may still count as out of service"), detail)
         .hint("The next plan shows what remains to be done.")
 }

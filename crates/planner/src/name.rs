@@ -12,12 +12,12 @@ pub enum TextError {
     Name,
     /// Invalid cluster name.
     #[error(
-        "a cluster name must consist of 1 to 40 lower-case letters, digits and `-`, and must not begin or end with `-`"
+        "the cluster name must consist of 1 to 40 lower-case letters, digits and `-`, and must not begin or end with `-`"
     )]
     ClusterName,
     /// Invalid directory path.
     #[error(
-        "a directory must be an absolute path of letters, digits, `-`, `_`, `.` and `/`, without `..`"
+        "the directory must be an absolute path of letters, digits, `-`, `_`, `.` and `/`, without `..`"
     )]
     DirPath,
 }

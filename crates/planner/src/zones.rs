@@ -103,7 +103,7 @@ impl fmt::Display for Risk {
             Asset::LoadBalancers => "no load balancer remains",
             Asset::Snapshots => "no copy of the snapshots remains",
         };
-        write!(f, "if the zone {} fails with {}, {lost}", self.zone, List(&self.hosts))
+        write!(f, "if the zone {} ({}) fails, {lost}", self.zone, List(&self.hosts))
     }
 }
 

@@ -5,6 +5,38 @@ use std::error::Error;
 use super::path::Path;
 use crate::proto::tfplugin6;
 
+/// The words with which an error may begin and which are not names. "a" is missing because it is a usual key in a map.
+const COMMON_FIRST_WORDS: &[&str] = &[
+    "all",
+    "an",
+    "another",
+    "cannot",
+    "clients",
+    "connection",
+    "could",
+    "each",
+    "every",
+    "in",
+    "invalid",
+    "it",
+    "its",
+    "line",
+    "no",
+    "none",
+    "not",
+    "only",
+    "other",
+    "stopping",
+    "the",
+    "there",
+    "these",
+    "this",
+    "timed",
+    "unknown",
+    "with",
+    "without",
+];
+
 /// The severity of a diagnostic. There is no informational level, because progress belongs in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
@@ -76,15 +108,28 @@ impl Diagnostic {
         &self.path
     }
 
+    /// Returns the detail as the user reads it, with a capital letter at its start.
+    ///
+    /// Rust's errors begin in lower case, so that they can be chained. Only a common word is capitalised, because any other may be a
+    /// name, such as `etcd` or that of a host.
+    pub fn capitalised_detail(&self) -> String {
+        let mut detail = self.detail.clone();
+        let first_word = detail.split(' ').next().unwrap_or_default();
+        if COMMON_FIRST_WORDS.contains(&first_word) {
+            detail[..1].make_ascii_uppercase();
+        }
+        detail
+    }
+
     /// Returns the detail, with the path appended if it is nested and not yet mentioned. Terraform and OpenTofu highlight a top-level
     /// attribute, but for a nested path they highlight only the block.
     fn detail_with_path(&self) -> String {
         let path = self.path.to_string();
         let is_reported = self.summary.contains(&path) || self.detail.contains(&path);
         if self.path.steps().len() < 2 || is_reported {
-            return self.detail.clone();
+            return self.capitalised_detail();
         }
-        self.clone().hint(&format!("Affected attribute: `{path}`.")).detail
+        self.clone().hint(&format!("Affected attribute: `{path}`.")).capitalised_detail()
     }
 
     fn to_proto(&self) -> tfplugin6::Diagnostic {
@@ -217,6 +262,15 @@ mod tests {
         assert_eq!(detail(error("Why.").at(nested.clone())), named);
         let reported = "`members[\"a\"].address` is used twice.";
         assert_eq!(detail(error(reported).at(nested)), reported);
+    }
+
+    #[test]
+    fn capitalises_words_but_not_names() {
+        let detail = |text: &str| Diagnostic::error("Title", text).to_proto().detail;
+        assert_eq!(detail("the cluster has no quorum"), "The cluster has no quorum");
+        for text in ["", "etcd is stopped", "a and b differ", "the-host is down", "ü"] {
+            assert_eq!(detail(text), text);
+        }
     }
 
     #[test]

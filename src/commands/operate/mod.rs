@@ -152,7 +152,7 @@ impl Report {
 }
 
 fn shown(error: &Diagnostic) -> String {
-    format!("{}\n\n{}", error.summary(), error.detail())
+    format!("{}\n\n{}", error.summary(), error.capitalised_detail())
 }
 
 /// Writes a line to standard error. A closed terminal is no reason to stop in the middle of a step.

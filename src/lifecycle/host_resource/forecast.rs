@@ -110,9 +110,11 @@ pub(super) fn of_protected_object<R: HostResource>(
 }
 
 pub(crate) fn protected_object_warning(object: &str) -> Diagnostic {
-    let detail = "This plan creates it although the state has it with `deletion_protection`, as after `terraform taint`. The provider will refuse to destroy it.";
+    let detail = "This plan replaces the resource, for example because it is tainted, but `deletion_protection` is enabled. \
+        The provider will refuse to destroy the resource.";
     Diagnostic::warning(format!("{object}: {EXPECTED_FAILURE}"), detail).hint(
-        "Run `terraform untaint` for this resource. To really replace it, then set `deletion_protection = false` and apply first.",
+        "Run `terraform untaint` for this resource. If you do want to replace it, then set `deletion_protection = false`, \
+         apply, and replace it in another apply.",
     )
 }
 

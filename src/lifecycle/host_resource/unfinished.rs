@@ -80,11 +80,11 @@ impl Leftover {
     pub(crate) fn missing_from_state(&self) -> Diagnostic {
         let summary = format!("The {} is still on its hosts", self.title);
         let detail = format!(
-            "It is set up on {}, and depends on the destroyed resource.",
+            "It is still installed on {}, although the resource that it depends on was destroyed.",
             List(&self.hosts)
         );
         Diagnostic::warning(summary, detail).hint(
-            "If no Terraform state has it, import it from one of these hosts, and destroy again.",
+            "If no Terraform state manages it, import it from one of these hosts, and destroy again.",
         )
     }
 
@@ -117,7 +117,7 @@ pub(super) fn note(
 pub(crate) fn how_to_abandon<R: HostResource>(client: &Client, id: &str) -> String {
     match std::env::current_exe() {
         Ok(program) if client.inventory.is_some() => format!(
-            "To abandon it, run `'{}' abandon {id}` on this machine. Without this machine, stop and remove {}.",
+            "To remove it from the hosts, run `'{}' abandon {id}` on this machine. Without this machine, stop and remove {}.",
             program.display(),
             R::CREATE_LEFTOVERS
         ),

@@ -107,6 +107,8 @@ fn check_audiences(before: &[&str], after: &[&str]) -> Option<Diagnostic> {
 
 fn removal_warning(issuer: &str) -> Diagnostic {
     let summary = format!("Service account tokens of {issuer} will be rejected");
-    let detail = "The issuer is removed. If it has signed tokens, keep it for a day after the change of `service_account_issuer`, within which kubelets replace the tokens of all pods.";
+    let detail = "This plan removes the issuer. If the issuer has signed tokens, keep it in \
+        `additional_service_account_issuers` for a day after the change of `service_account_issuer`. Kubelets replace the \
+        tokens of all pods within that day.";
     Diagnostic::warning(summary, detail).at(Path::root(ADDITIONAL))
 }

@@ -18,7 +18,8 @@ pub(super) fn check_new(planned: &ControlPlaneModel) -> Option<Diagnostic> {
     let (family, example) =
         if services.is_v6() { ("IPv6", "fd00:10:244::/56") } else { ("IPv4", "10.244.0.0/16") };
     let why = format!(
-        "The cluster uses {family}, because `service_cidrs` begins with {services}, but `pod_cidrs` has only {pods}. A range can never be removed. Set an {family} range, such as `pod_cidrs = [\"{example}\"]`."
+        "The cluster uses {family}, because `service_cidrs` begins with {services}, but `pod_cidrs` has only {pods}. A range \
+         cannot be removed once the cluster exists. Set an {family} range, such as `pod_cidrs = [\"{example}\"]`."
     );
     let title = "The pod range is of another IP family";
     (pods.parse::<Cidr>().ok()?.is_v6() != services.is_v6())

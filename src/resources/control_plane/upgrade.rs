@@ -196,7 +196,8 @@ pub(super) fn in_use(usage: &Usage, minor: u16) -> Diagnostics {
     }
     if !usage.silent.is_empty() {
         let detail = format!(
-            "The API servers on {} did not report their use, so this plan may miss removed APIs and incompatible nodes. Plan again when they answer.",
+            "The API servers on {} did not report which deprecated APIs and kubelet versions are in use, so this plan may \
+             miss removed APIs and incompatible nodes. Plan again when they answer.",
             List(&usage.silent)
         );
         found.push(Diagnostic::warning(
@@ -216,7 +217,9 @@ pub(super) fn no_way_back(minor: u16) -> Diagnostic {
 
 pub(super) fn other_snapshot(minor: u16) -> Diagnostic {
     let detail = format!(
-        "This plan restores etcd, but not from the snapshot that was taken when this control plane left Kubernetes 1.{minor}. A later version may have written to any other data. Set `restore.snapshot = \"before-upgrade\"`."
+        "This plan restores etcd, but not from the snapshot that was taken when this control plane left Kubernetes \
+         1.{minor}. Any other source may contain objects that a later Kubernetes version wrote. Set `restore.snapshot = \
+         \"before-upgrade\"`."
     );
     Diagnostic::error("The restore does not lead back to that Kubernetes version", detail)
         .at(Path::root("version"))

@@ -149,7 +149,7 @@ pub(super) fn authorizers(
         ] {
             if time.as_millis() == 0 || max < time {
                 let why = format!(
-                    "`{name}` is {time:?}. It must be at least 1 ms, and a `timeout` no more than 30 s."
+                    "`{name}` is {time:?}. Durations must be at least 1 ms, and `timeout` must be no more than 30 s."
                 );
                 let title = "Invalid duration for an authorization webhook";
                 errors.push(refused(title, Some(at.attribute(name)), why));

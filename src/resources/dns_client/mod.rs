@@ -25,7 +25,7 @@ pub(crate) fn settings(dns: &Rfc2136) -> Result<Settings, Unresolved> {
             error("key_algorithm", format!("{} is not a supported algorithm.", it.algorithm))
         })?;
         Key::new(&it.name, algorithm, it.secret.expose().clone())
-            .map_err(|err| error("key_name", format!("{err}.")))
+            .map_err(|err| error("key_name", format!("not a valid DNS name ({err}).")))
     });
     Ok(Settings {
         servers: dns.servers.clone(),

@@ -159,7 +159,7 @@ pub(super) fn check(runtime: &RuntimeModel) -> Diagnostics {
     ];
     for (name, _) in tools.iter().filter(|it| it.1.is_known() && runtime.version.is_null()) {
         let why = format!(
-            "`{name}` applies only to a release of containerd. Set `container_runtime.version`, or remove `{name}`."
+            "`{name}` applies only if the provider downloads a release of containerd. Set `container_runtime.version`, or remove `{name}`."
         );
         errors.push(refused(
             "The version of containerd is missing",
@@ -201,8 +201,7 @@ fn check_registry(name: &str, registry: &RegistryModel, at: &Path) -> Diagnostic
         let why = "Use the registry as image names have it, without `https://` and without a path, such as `docker.io` or `images.example.com:5000`.";
         refuse("Invalid registry name", at.clone(), why);
     } else if name == DEFAULT && mirrors.is_empty() && !registry.mirrors.is_unknown() {
-        let why =
-            "`_default` applies to every registry, so its settings need a server. Set `mirrors`.";
+        let why = "`_default` stands for every registry and names no server, so its settings can apply only to mirrors. Set `mirrors`.";
         refuse("The default registry has no mirrors", at.attribute("mirrors"), why);
     }
     for (index, mirror) in mirrors.iter().enumerate() {

@@ -119,7 +119,7 @@ async fn refuses_invalid_runtime_settings() {
     let list = runtime(&json!({ "proxy": { "url": "http://a", "no_proxy": ["a,b"] } }));
     let second = r#"registries["docker.io"].mirrors[1]"#;
     for (edit, path, words) in [
-        (runtime(&json!({ "runc_version": "1.4.3" })), "runc_version", "only to a release"),
+        (runtime(&json!({ "runc_version": "1.4.3" })), "runc_version", "downloads a release"),
         (proxy("http://me:hunter2@10.0.0.5:3128"), "proxy.url", "systemctl show"),
         (proxy("10.0.0.5:3128"), "proxy.url", "Use a URL"),
         (proxy("http://a:70000"), "proxy.url", "Use a URL"),

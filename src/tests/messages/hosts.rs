@@ -297,10 +297,9 @@ pub(super) fn records() -> Vec<String> {
         parents: Vec::new(),
     };
     found.push(leftover.removed());
-    found.push(
-        leftover
-            .remains("To abandon it, run `terraform-provider-ha abandon 6f1c` on this machine."),
-    );
+    found.push(leftover.remains(
+        "To remove it from the hosts, run `terraform-provider-ha abandon 6f1c` on this machine.",
+    ));
     found.push(leftover.missing_from_state());
     let at = Path::root("members").key("etcd-1");
     let host = HostModel { address: "10.0.0.11".into(), ..HostModel::default() };

@@ -140,7 +140,18 @@ fn shown(diagnostic: &Diagnostic) -> String {
     };
     let at = diagnostic.path();
     let at = if at.is_root() { String::new() } else { format!("\nat {at}") };
-    format!("{severity}: {}{at}\n{}", diagnostic.summary(), diagnostic.detail())
+    let detail = diagnostic.capitalised_detail();
+    assert!(begins_with_capital_or_name(&detail), "begins in lower case: {detail}");
+    format!("{severity}: {}{at}\n{detail}", diagnostic.summary())
+}
+
+/// Returns false if the first word is an ordinary word in lower case. The names of programs and of sample hosts keep their spelling.
+fn begins_with_capital_or_name(detail: &str) -> bool {
+    const NAMES: &[&str] = &["c", "containerd", "etcd", "firewalld", "haproxy", "sudo", "ufw"];
+    let first_word = detail.split(' ').next().unwrap_or_default();
+    first_word.is_empty()
+        || NAMES.contains(&first_word)
+        || !first_word.bytes().all(|byte| byte.is_ascii_lowercase())
 }
 
 /// Formats diagnostics and drops duplicates.

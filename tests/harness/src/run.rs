@@ -72,9 +72,14 @@ impl Run {
         self
     }
 
-    /// Returns true if the output contains this text, wherever its lines were wrapped.
+    /// Returns true if the output contains this text, wherever its lines were wrapped. A message gets a capital letter if it begins the
+    /// detail of a diagnostic, so that spelling counts too.
     pub fn has(&self, sentence: &str) -> bool {
-        self.flat.contains(sentence)
+        let mut capitalised = sentence.to_owned();
+        if let Some(first) = capitalised.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        self.flat.contains(sentence) || self.flat.contains(&capitalised)
     }
 
     /// Returns the titles of the warnings, except for those about the way in which a test runs Terraform, and about a disk that is as

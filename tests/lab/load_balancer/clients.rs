@@ -151,8 +151,9 @@ fn fails_over_without_list_of_clients(on: &Front) {
     for host in BOTH {
         on.lab.block_port(PEER_PORT, End::Anyone, End::Host(host));
     }
-    let advice =
-        until("advice", || Some(status(&on.at)).filter(|it| it.has("cannot learn the clients of")));
+    let advice = until("advice", || {
+        Some(status(&on.at)).filter(|it| it.has("gets no answer from the monitor on"))
+    });
     advice.succeeds().prints(&format!(":{PEER_PORT}"));
     let mut check = on.at.command(&["plan", "-detailed-exitcode"]);
     check.env("HA_REQUIRE_HEALTHY", "1");

@@ -55,7 +55,7 @@ fn serves_from(on: &Front, host: usize, fault: &str) {
 fn recovers_without_apply(on: &Front) {
     until("the load balancer is healthy", || {
         let status = status(&on.at);
-        (status.code == Some(0) && !status.has("cannot learn")).then_some(())
+        (status.code == Some(0) && !status.has("gets no answer from the monitor")).then_some(())
     });
 }
 

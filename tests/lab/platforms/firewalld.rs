@@ -22,7 +22,7 @@ fn serves_behind_firewalld() {
     on.at().apply_until_clean().never_prints("firewalld is active");
 
     let serves = || {
-        until_healthy(on.at()).never_prints("cannot learn");
+        until_healthy(on.at()).never_prints("gets no answer from the monitor");
         on.kubectl("get namespaces").unwrap();
         on.env.holder(&HOSTS)
     };

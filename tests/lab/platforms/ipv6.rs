@@ -45,7 +45,9 @@ fn replaces_holder_without_ipv4() {
     ));
     on.configure(&[0, 1, 2], &[], BACKUP);
     on.at().apply_until_clean();
-    until_healthy(on.at()).prints("The API of prod answers").never_prints("cannot learn");
+    until_healthy(on.at())
+        .prints("The API of prod answers")
+        .never_prints("gets no answer from the monitor");
     on.until_kubectl("get endpointslices", |it| it.contains(VIRTUAL_IP));
 
     let mut clients = Clients::start(&on.at().path("kubeconfig"), &Place::Outside);

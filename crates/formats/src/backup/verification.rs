@@ -15,7 +15,7 @@ pub enum ProofError {
     #[error("it is empty")]
     Empty,
     /// The size is invalid: the snapshot was truncated, or bytes were inserted.
-    #[error("its size of {0} bytes is not a whole number of pages plus a digest")]
+    #[error("its size of {0} bytes is invalid, so it may be truncated")]
     Size(u64),
     /// The digest does not match the data.
     #[error("its digest does not match")]

@@ -21,7 +21,8 @@ pub enum TemplateError {
     Server,
     /// The URL contains credentials, which would be sent to every host and appear in logs.
     #[error(
-        "the URL must not contain a user name or a password; give them to a proxy, or protect the mirror in another way"
+        "the URL must not contain a user name or a password, which would appear in logs: use a mirror that needs no login, \
+         or a proxy that logs in to the mirror"
     )]
     Credentials,
     /// The URL contains a forbidden character, such as a space, a line break, a quote or a non-ASCII letter.

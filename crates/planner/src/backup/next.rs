@@ -372,7 +372,7 @@ mod tests {
         };
         check(
             |it| it.owner = Owner::Foreign("the etcd_backup \"x\"".to_owned()),
-            "a belongs to the etcd_backup \"x\"",
+            "a belongs to the etcd_backup \"x\". Import that backup, or choose another `name`",
         );
         check(
             |it| it.owner = Owner::Newer(9),
@@ -382,11 +382,14 @@ mod tests {
             |it| it.foreign = Some("/etc/x".to_owned()),
             "/etc/x already exists on a, and was not written by this provider. Move the file away",
         );
-        check(|it| it.machine.0 = "2".to_owned(), "a and b are the same machine");
+        check(
+            |it| it.machine.0 = "2".to_owned(),
+            "a and b are the same machine. Give each member of the etcd cluster its own machine",
+        );
         let mut down = observed(&[("a", Some(facts("1", OURS)))]);
         down.needs_snapshot = true;
         down.hosts.values_mut().flatten().for_each(|it| it.has_member = false);
-        let printed = "a snapshot cannot be taken: etcd is not running on any reachable host";
+        let printed = "no snapshot can be taken: etcd is not running on any reachable host";
         assert_eq!(steps_until_done(down, next), [printed]);
     }
 
@@ -401,7 +404,7 @@ mod tests {
         found.needs_snapshot = true;
         assert_eq!(steps_until_done(found.clone(), next), ["take a snapshot on b"]);
         found.hosts.insert(name("b"), unmounted("2"));
-        let refused = "a snapshot cannot be taken on a: /srv/etcd is on /dev/vdb, which is not mounted at /srv/etcd. Mount the disk, or choose another `directory`";
+        let refused = "no snapshot can be taken on a: /srv/etcd is on /dev/vdb, which is not mounted at /srv/etcd. Mount the disk, or choose another `directory`";
         assert_eq!(steps_until_done(found, next), [refused]);
     }
 

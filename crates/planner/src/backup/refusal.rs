@@ -14,7 +14,7 @@ pub enum Refusal {
     #[error("the backup cannot be created while these hosts are unreachable: {}. Make them reachable, and apply again", List(.0))]
     StateUnknown(Vec<Name>),
     /// Another resource of the same kind and name owns the host.
-    #[error("{name} belongs to {owner}")]
+    #[error("{name} belongs to {owner}. Import that backup, or choose another `name`")]
     Foreign {
         /// The host.
         name: Name,
@@ -42,7 +42,9 @@ pub enum Refusal {
         path: String,
     },
     /// Two host entries refer to the same machine.
-    #[error("{other} and {name} are the same machine")]
+    #[error(
+        "{other} and {name} are the same machine. Give each member of the etcd cluster its own machine"
+    )]
     SameMachine {
         /// The host whose name sorts later.
         name: Name,
@@ -50,11 +52,11 @@ pub enum Refusal {
         other: Name,
     },
     /// No reachable host has a running member to take a snapshot from.
-    #[error("a snapshot cannot be taken: etcd is not running on any reachable host")]
+    #[error("no snapshot can be taken: etcd is not running on any reachable host")]
     NoMember,
     /// The snapshot disk is missing on every host that has a running member.
     #[error(
-        "a snapshot cannot be taken on {name}: {disk}. Mount the disk, or choose another `directory`"
+        "no snapshot can be taken on {name}: {disk}. Mount the disk, or choose another `directory`"
     )]
     DiskMissing {
         /// The host.

@@ -72,31 +72,31 @@ const LOGIN: &str = "use authentication.jwt";
 /// The flags that the provider sets for all three components, each with advice.
 const OWNED: &[(&str, &str)] = &[
     ("bind-address", "use the address of the node"),
-    ("cert-dir", "use certificates"),
-    ("client-ca-file", "use certificates"),
-    ("feature-gates", "use feature_gates"),
+    ("cert-dir", "use `certificates`"),
+    ("client-ca-file", "use `certificates`"),
+    ("feature-gates", "use `feature_gates`"),
     ("kubeconfig", FIXED),
-    ("requestheader-allowed-names", "use certificates"),
-    ("requestheader-client-ca-file", "use certificates"),
+    ("requestheader-allowed-names", "use `certificates`"),
+    ("requestheader-client-ca-file", "use `certificates`"),
     ("requestheader-extra-headers-prefix", FIXED),
     ("requestheader-group-headers", FIXED),
     ("requestheader-uid-headers", FIXED),
     ("requestheader-username-headers", FIXED),
-    ("tls-cert-file", "use certificates"),
-    ("tls-cipher-suites", "use tls_cipher_suites"),
-    ("tls-min-version", "use tls_min_version"),
-    ("tls-private-key-file", "use certificates"),
+    ("tls-cert-file", "use `certificates`"),
+    ("tls-cipher-suites", "use `tls_cipher_suites`"),
+    ("tls-min-version", "use `tls_min_version`"),
+    ("tls-private-key-file", "use `certificates`"),
 ];
 
 const OWNED_BY_API_SERVER: &[(&str, &str)] = &[
     ("admission-control-config-file", FIXED),
     ("advertise-address", "use the address of the node"),
-    ("anonymous-auth", "use anonymous_paths"),
-    ("audit-log-maxage", "use audit.max_age"),
-    ("audit-log-maxbackup", "use audit.max_backups"),
-    ("audit-log-maxsize", "use audit.max_size"),
-    ("audit-log-path", "use audit_log"),
-    ("audit-policy-file", "use audit.policy"),
+    ("anonymous-auth", "use `anonymous_paths`"),
+    ("audit-log-maxage", "use `audit.max_age`"),
+    ("audit-log-maxbackup", "use `audit.max_backups`"),
+    ("audit-log-maxsize", "use `audit.max_size`"),
+    ("audit-log-path", "use `audit_log`"),
+    ("audit-policy-file", "use `audit.policy`"),
     ("authentication-config", LOGIN),
     (
         "authorization-config",
@@ -106,19 +106,19 @@ const OWNED_BY_API_SERVER: &[(&str, &str)] = &[
         "authorization-mode",
         "Node and RBAC are always enabled; use authorization.webhooks to add authorizers",
     ),
-    ("disable-admission-plugins", "use disable_admission_plugins"),
-    ("enable-admission-plugins", "use enable_admission_plugins"),
-    ("encryption-provider-config", "use encryption_at_rest"),
-    ("encryption-provider-config-automatic-reload", "use encryption_at_rest"),
+    ("disable-admission-plugins", "use `disable_admission_plugins`"),
+    ("enable-admission-plugins", "use `enable_admission_plugins`"),
+    ("encryption-provider-config", "use `encryption_at_rest`"),
+    ("encryption-provider-config-automatic-reload", "use `encryption_at_rest`"),
     ("endpoint-reconciler-type", FIXED),
-    ("etcd-cafile", "use etcd"),
-    ("etcd-certfile", "use etcd"),
-    ("etcd-keyfile", "use etcd"),
-    ("etcd-prefix", "use etcd_prefix"),
-    ("etcd-servers", "use etcd"),
-    ("kubelet-certificate-authority", "use verify_kubelet_certificates"),
-    ("kubelet-client-certificate", "use certificates"),
-    ("kubelet-client-key", "use certificates"),
+    ("etcd-cafile", "use `etcd`"),
+    ("etcd-certfile", "use `etcd`"),
+    ("etcd-keyfile", "use `etcd`"),
+    ("etcd-prefix", "use `etcd_prefix`"),
+    ("etcd-servers", "use `etcd`"),
+    ("kubelet-certificate-authority", "use `verify_kubelet_certificates`"),
+    ("kubelet-client-certificate", "use `certificates`"),
+    ("kubelet-client-key", "use `certificates`"),
     ("oidc-ca-file", LOGIN),
     ("oidc-client-id", LOGIN),
     ("oidc-groups-claim", LOGIN),
@@ -128,27 +128,30 @@ const OWNED_BY_API_SERVER: &[(&str, &str)] = &[
     ("oidc-signing-algs", LOGIN),
     ("oidc-username-claim", LOGIN),
     ("oidc-username-prefix", LOGIN),
-    ("proxy-client-cert-file", "use certificates"),
-    ("proxy-client-key-file", "use certificates"),
-    ("secure-port", "use port"),
-    ("service-account-issuer", "use service_account_issuer and additional_service_account_issuers"),
+    ("proxy-client-cert-file", "use `certificates`"),
+    ("proxy-client-key-file", "use `certificates`"),
+    ("secure-port", "use `port`"),
+    (
+        "service-account-issuer",
+        "use `service_account_issuer` and `additional_service_account_issuers`",
+    ),
     ("service-account-key-file", FIXED),
     ("service-account-lookup", "it is always enabled"),
     ("service-account-signing-key-file", FIXED),
-    ("service-cluster-ip-range", "use service_cidrs"),
-    ("shutdown-delay-duration", "use shutdown_delay"),
-    ("shutdown-send-retry-after", "use shutdown_delay"),
-    ("shutdown-watch-termination-grace-period", "use shutdown_delay"),
+    ("service-cluster-ip-range", "use `service_cidrs`"),
+    ("shutdown-delay-duration", "use `shutdown_delay`"),
+    ("shutdown-send-retry-after", "use `shutdown_delay`"),
+    ("shutdown-watch-termination-grace-period", "use `shutdown_delay`"),
 ];
 
 /// Leader election is fixed, because the provider reads the leases under their upstream names.
 const OWNED_BY_CONTROLLERS: &[(&str, &str)] = &[
     ("authentication-kubeconfig", FIXED),
     ("authorization-kubeconfig", FIXED),
-    ("cluster-cidr", "use pod_cidrs"),
-    ("cluster-name", "use name"),
-    ("cluster-signing-cert-file", "use certificates"),
-    ("cluster-signing-key-file", "use certificates"),
+    ("cluster-cidr", "use `pod_cidrs`"),
+    ("cluster-name", "use `name`"),
+    ("cluster-signing-cert-file", "use `certificates`"),
+    ("cluster-signing-key-file", "use `certificates`"),
     (
         "config",
         "use individual flags, because a configuration file would override the provider's flags",
@@ -158,9 +161,9 @@ const OWNED_BY_CONTROLLERS: &[(&str, &str)] = &[
     ("leader-elect-resource-name", FIXED),
     ("leader-elect-resource-namespace", FIXED),
     ("master", FIXED),
-    ("root-ca-file", "use certificates"),
+    ("root-ca-file", "use `certificates`"),
     ("service-account-private-key-file", FIXED),
-    ("service-cluster-ip-range", "use service_cidrs"),
+    ("service-cluster-ip-range", "use `service_cidrs`"),
     ("use-service-account-credentials", "it is always enabled"),
 ];
 
@@ -312,11 +315,11 @@ mod tests {
         check(ApiServer, "-v=2", "`-v=2` must have the form --flag=value");
         check(ApiServer, "--v=2\n", "`--v=2\\n` must have the form --flag=value");
         check(ApiServer, "--a b=2", "`--a b=2` must have the form --flag=value");
-        let owned = "--etcd-servers is managed by the provider: use etcd";
+        let owned = "--etcd-servers is managed by the provider: use `etcd`";
         check(ApiServer, "--etcd-servers=https://192.0.2.9:2379", owned);
         // The binaries read both spellings.
         check(ApiServer, "--etcd_servers=https://192.0.2.9:2379", owned);
-        let anonymous = "--anonymous-auth is managed by the provider: use anonymous_paths";
+        let anonymous = "--anonymous-auth is managed by the provider: use `anonymous_paths`";
         check(ApiServer, "--anonymous-auth=true", anonymous);
         let config = "--authentication-config is managed by the provider. Replace all OIDC flags with this attribute, next to `api_server`:\n\nauthentication = {";
         let found = Arguments::new(ApiServer, vec!["--authentication-config=/x".to_owned()]);
@@ -327,11 +330,11 @@ mod tests {
         check(ApiServer, "--token-auth-file=/x", token);
         check(ControllerManager, "--node-cidr-mask-size=25", "");
         check(ControllerManager, "--etcd-servers=x", "");
-        let pods = "--cluster-cidr is managed by the provider: use pod_cidrs";
+        let pods = "--cluster-cidr is managed by the provider: use `pod_cidrs`";
         check(ControllerManager, "--cluster-cidr=10.0.0.0/16", pods);
         let message = "--leader-elect is managed by the provider: it is always enabled";
         check(Scheduler, "--leader-elect=false", message);
-        let gates = "--feature-gates is managed by the provider: use feature_gates";
+        let gates = "--feature-gates is managed by the provider: use `feature_gates`";
         for component in Component::ALL {
             check(*component, "--feature-gates=A=true", gates);
         }

@@ -132,22 +132,32 @@ mod tests {
     fn refuses_overlapping_ranges() {
         check("10.96.0.0/12", "10.244.0.0/16", &[]);
         check("10.96.0.0/12 fd00::/108", "10.244.0.0/16 fd01::/48", &[]);
-        check("10.96.0.0/12", "10.96.0.0/16", &["pod_cidrs: 10.96.0.0/16 overlaps 10.96.0.0/12"]);
+        check(
+            "10.96.0.0/12",
+            "10.96.0.0/16",
+            &["pod_cidrs: 10.96.0.0/16 overlaps 10.96.0.0/12: choose an unused range"],
+        );
         check(
             "10.96.0.0/12",
             "192.0.0.0/16",
-            &["pod_cidrs: 192.0.0.0/16 overlaps 192.0.2.1, the address of a"],
+            &[
+                "pod_cidrs: 192.0.0.0/16 overlaps 192.0.2.1, the address of a: choose an unused range",
+            ],
         );
         check_with(
             "203.0.113.0/24",
             "10.244.0.0/16",
             |it| it.endpoint = "203.0.113.9:6443".parse().unwrap(),
-            &["service_cidrs: 203.0.113.0/24 overlaps 203.0.113.9, the address of the endpoint"],
+            &[
+                "service_cidrs: 203.0.113.0/24 overlaps 203.0.113.9, the address of the endpoint: choose an unused range",
+            ],
         );
         check(
             "198.51.100.0/24",
             "10.244.0.0/16",
-            &["service_cidrs: 198.51.100.0/24 overlaps 198.51.100.1, the address of etcd"],
+            &[
+                "service_cidrs: 198.51.100.0/24 overlaps 198.51.100.1, the address of etcd: choose an unused range",
+            ],
         );
     }
 

@@ -50,7 +50,7 @@ impl fmt::Display for Postponed {
         write!(
             f,
             "{} is postponed, because fewer than two API servers would remain behind the load balancers: apply again once the load \
-             balancers know {}",
+             balancers' `backends` include {}",
             work.join(" and "),
             List(&self.unknown)
         )

@@ -96,7 +96,7 @@ pub enum Refusal {
         longest: u8,
     },
     /// A range overlaps another range, or contains an address that is in use.
-    #[error("{range} overlaps {other}")]
+    #[error("{range} overlaps {other}: choose an unused range")]
     Overlap {
         subject: Subject,
         range: Cidr,
@@ -146,7 +146,7 @@ pub enum Refusal {
     )]
     SameMachine { name: Name, other: Name },
     /// The host belongs to another control plane.
-    #[error("{name} belongs to {owner}: import that control plane, or clean the host")]
+    #[error("{name} belongs to {owner}: import that control plane, or use another host")]
     Foreign {
         name: Name,
         /// The owner according to the host's record.
@@ -177,7 +177,8 @@ pub enum Refusal {
     Cutover(crate::kubeadm::Obstacle),
     /// Two nodes have different keys: each would reject the other's signatures and could not decrypt its Secrets.
     #[error(
-        "{other} and {name} were started with different keys: clean the host that does not belong to this control plane"
+        "{other} and {name} were started with different keys: find out which host does not belong to this control plane, \
+         then stop the control plane's units on that host and move its /etc/kubernetes-<name> away"
     )]
     KeysDiffer { name: Name, other: Name },
     /// An apply would remove encryption keys that were added by hand, making the objects encrypted with them unreadable.

@@ -39,7 +39,7 @@ pub struct Version {
 /// The reason why a version is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
-    #[error("a Kubernetes version must have the form 1.34.4, without a leading v")]
+    #[error("the Kubernetes version must have the form 1.34.4, without a leading v")]
     Malformed,
     /// The provider does not support this minor version.
     #[error(
@@ -66,7 +66,7 @@ pub enum VersionError {
     },
     /// The emulated version is neither the minor version of the binaries nor the one before.
     #[error(
-        "Kubernetes {version} can emulate 1.{} here, but not 1.{emulated}: change `emulated_version`, or remove it",
+        "the provider lets Kubernetes {version} emulate 1.{}, but not 1.{emulated}: change `emulated_version`, or remove it",
         version.minor - 1
     )]
     Emulated {

@@ -67,7 +67,7 @@ impl fmt::Display for Warning {
                 write!(f, "{name} is the only node, so the API is unavailable while it restarts")
             }
             Self::NoReadyz => f.write_str(
-                "`anonymous_paths` lacks `/readyz`, which load balancers request to learn whether a node is ready",
+                "`anonymous_paths` lacks `/readyz`, which load balancers request to learn whether a node is ready: add that path",
             ),
         }
     }

@@ -30,7 +30,7 @@ pub enum Refusal {
     TooManyMembers(usize),
     /// A new cluster would have an even number of members.
     #[error(
-        "a new or restored cluster needs 1, 3, 5 or 7 members, but `members` has {0}: add or remove one, because an even number tolerates no more failures than one member fewer"
+        "every new or restored cluster needs 1, 3, 5 or 7 members, but `members` has {0}: add or remove one, because an even number tolerates no more failures than one member fewer"
     )]
     EvenStart(usize),
     /// A member's address cannot be reached by other members.
@@ -175,7 +175,8 @@ pub enum Refusal {
     NothingLeft,
     /// These hosts have the data of members, but no reachable host has the cluster's records and keys.
     #[error(
-        "the data of the cluster is on {}, but no reachable host has its records and its CA: set `restore` with a higher `generation` and `from = \"survivor\"`, which keeps the data",
+        "the data of the cluster is on {}, but no reachable host has the cluster's CA and the provider's records of the \
+         cluster: set `restore` with a higher `generation` and `from = \"survivor\"`, which keeps the data",
         List(.0)
     )]
     OnlyData(Vec<Name>),

@@ -18,7 +18,7 @@ pub struct Version {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
     /// The text is not an etcd version.
-    #[error("an etcd version must have the form `3.6.16`, without a leading `v`")]
+    #[error("the etcd version must have the form `3.6.16`, without a leading `v`")]
     Malformed,
     /// The provider does not support this minor version.
     #[error("etcd {0} is not supported: use a release of 3.5, 3.6 or 3.7")]

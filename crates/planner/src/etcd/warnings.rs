@@ -88,7 +88,7 @@ impl fmt::Display for Warning {
                 "{name} is unreachable, so its data and its copy of the cluster's private keys remain on that machine"
             ),
             Self::EvenSize(size) => {
-                write!(f, "{size} members tolerate no more failures than {}", size - 1)
+                write!(f, "{size} members are no safer than a cluster of {}", size - 1)
             }
             Self::Shrinks { from } => {
                 write!(

@@ -230,7 +230,9 @@ impl Fault {
             Self::RestartPending(_) => "needs a restart to use updated packages",
             Self::LacksProxy { is_in_unit: true } => "needs a restart to use the etcd proxy",
             Self::LacksProxy { is_in_unit: false } => "does not use the etcd proxy",
-            Self::SilentPeer { peer, .. } => return format!("cannot learn the clients of {peer}"),
+            Self::SilentPeer { peer, .. } => {
+                return format!("gets no answer from the monitor on {peer}");
+            }
             Self::Withholds(backend) => {
                 return format!("gives the API server {backend} no new clients");
             }
@@ -290,7 +292,10 @@ impl Fault {
             Self::DiskNearlyFull { path, percent } => format!("{percent} % used at {path}"),
             Self::LoopbackExpires(days) => format!("running for {days} of {LOOPBACK_DAYS} days"),
             Self::RestartPending(path) => format!("{path} was replaced"),
-            Self::LacksProxy { .. } => "the failure of any etcd member disrupts it".to_owned(),
+            Self::LacksProxy { .. } => {
+                "without the proxy, the failure of any etcd member disrupts this API server"
+                    .to_owned()
+            }
             Self::Sysctl(it) => it.measurement(),
             _ => return None,
         })

@@ -42,7 +42,9 @@ impl Fault {
                 "The nodes do not receive each other's VRRP advertisements. Allow VRRP (IP protocol 112) between their addresses; all but one then release the virtual IP.".to_owned()
             }
             Self::ForeignHolder(_) => {
-                "If a host that was removed with `lost_hosts` has come back, switch it off and reinstall it. Otherwise take the address from that machine. `ip neighbour` on a node may show its own IP address next to its MAC address.".to_owned()
+                "If a host that was removed with `lost_hosts` has come back, switch it off and reinstall it. Otherwise \
+                 remove the virtual IP from the machine with that MAC address. To find the machine's own IP address, look \
+                 for the MAC address in the output of `ip neighbour` on a node.".to_owned()
             }
             Self::UnheldAddress(_) | Self::VrrpFault => {
                 format!("Check the network interface and the proxy on that host. `journalctl -u {service}` shows why keepalived waits.")
@@ -63,10 +65,13 @@ impl Fault {
                 "Apply the etcd cluster and the control plane while every member runs. The proxy cannot be used with `--egress-selector-config-file`, or if the name constraints of etcd's CA forbid the DNS name `etcd-member`.".to_owned()
             }
             Self::SilentPeer { .. } => {
-                "Allow that TCP port between the load balancers. Without it the virtual IP still moves when its holder fails, but watches notice that only after 30 s or more. A node that reaches the others, but admits none of them, does not take the address while they work.".to_owned()
+                "Allow that TCP port between the load balancers. While the port is blocked, the virtual IP still moves when \
+                 its holder fails, but Kubernetes watches need 30 s or more to notice. A load balancer that blocks the port \
+                 only for incoming connections does not take the virtual IP while the other load balancers work.".to_owned()
             }
             Self::Withholds(_) => {
-                "Make that host a node, or repair its kube-proxy and pod network. Until then, its API server gets new clients only if no other is available.".to_owned()
+                "Add the API server's host to a node pool, or repair kube-proxy and the pod network on that host. Until \
+                 then, the API server gets new clients only if no other is available.".to_owned()
             }
             Self::NearlyFull(_) => {
                 "Raise `max_connections` and apply. At the limit, HAProxy makes new clients wait, and Nginx turns them away.".to_owned()

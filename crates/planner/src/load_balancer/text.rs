@@ -33,7 +33,7 @@ pub enum TextError {
     Network,
     /// The backend is not an IP address with a port.
     #[error(
-        "a backend must be an IP address and a port, such as 10.0.0.1:6443 or [2001:db8::1]:6443"
+        "the backend must be an IP address and a port, such as 10.0.0.1:6443 or [2001:db8::1]:6443"
     )]
     Endpoint,
     /// The duration is out of range or not a whole number of milliseconds.

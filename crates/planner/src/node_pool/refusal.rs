@@ -9,7 +9,9 @@ use crate::name::{List, Name};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The node's host belongs to another resource, which the second field describes.
-    #[error("the host of {0} belongs to {1}")]
+    #[error(
+        "the host of {0} belongs to {1}. Remove the host from that resource first, or use another host"
+    )]
     Foreign(Name, String),
     /// A kubelet cannot run on the node's host.
     #[error("{0} cannot be a node: {1}")]

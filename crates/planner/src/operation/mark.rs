@@ -84,7 +84,8 @@ impl Mark {
                 self.host
             ),
             Purpose::Leaving => {
-                "the host was taken out of service because Terraform was about to destroy its machine. An apply that includes `ha_machines` goes on with that, or puts the host back into service".to_owned()
+                "the host was taken out of service because Terraform was about to destroy its machine. An apply that \
+                 includes `ha_machines` continues to remove or replace the machine, or puts the host back into service".to_owned()
             }
         }
     }

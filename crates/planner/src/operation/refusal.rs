@@ -120,5 +120,8 @@ fn choose_backup(layer: &LayerName, found: &[String]) -> String {
             "{layer} has no backup. Set `backup` in the module, or add an `ha_etcd_backup`, and apply"
         );
     }
-    format!("{layer} has these backups: {}. Name one of them", List(found))
+    format!(
+        "{layer} has these backups: {}. Choose one with the attribute `backup`, or with `--backup` on the command line",
+        List(found)
+    )
 }

@@ -56,7 +56,7 @@ pub enum ProfileError {
     #[error("{0:?} is neither an IP address nor a DNS name")]
     Name(String),
     /// The lifetime is so short that renewal would be due immediately, or too long to represent.
-    #[error("a lifetime of {0} is not between 10 minutes and 100 years")]
+    #[error("the lifetime of {0} is not between 10 minutes and 100 years")]
     Lifetime(Duration),
     /// No usage was given, so the certificate would be valid for every purpose.
     #[error("the certificate has neither server nor client usage")]

@@ -121,7 +121,7 @@ pub enum RotationError {
     Unusable(Unusable),
     /// This host did not answer, and would miss a phase.
     #[error(
-        "{0} is unreachable, and would fall two phases behind if the CA rotation continued: start the host, or replace it"
+        "{0} is unreachable, and the CA rotation cannot continue without updating its certificates: start the host, or replace it"
     )]
     Unreachable(String),
     /// An API server still depends on the previous CA of etcd.
@@ -149,7 +149,8 @@ pub enum RotationError {
     NotValid,
     /// One of the two CAs has issued the other, so clients could not tell from the bundle which of them signs.
     #[error(
-        "`ca.certificate` and the current CA are in the same certificate chain: first rotate to a CA that the hosts generate"
+        "`ca.certificate` and the current CA are in the same certificate chain: first rotate to a CA that the hosts \
+         generate, by removing `ca` and raising `rotations.ca`"
     )]
     SameChain,
 }

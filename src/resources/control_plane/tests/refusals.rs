@@ -173,17 +173,17 @@ async fn refuses_provider_arguments() {
         passes(None, json!({component: {"extra_args": ["--profiling=true"]}})).await;
         argument(component, "--profiling", "must have the form --flag=value").await;
         argument(component, "--v=3", "--v is given twice").await;
-        argument(component, "--feature-gates=A=true", "use feature_gates").await;
-        argument(component, "--tls_min_version=x", "use tls_min_version").await;
+        argument(component, "--feature-gates=A=true", "use `feature_gates`").await;
+        argument(component, "--tls_min_version=x", "use `tls_min_version`").await;
         let edit = json!({component: {"environment": {"HA_X": "1"}}});
         let path = format!("{component}.environment[\"HA_X\"]");
         check(edit, &path, "are reserved for the provider").await;
     }
-    argument("api_server", "--etcd-servers=x", "use etcd").await;
-    argument("api_server", "--anonymous-auth=true", "use anonymous_paths").await;
+    argument("api_server", "--etcd-servers=x", "use `etcd`").await;
+    argument("api_server", "--anonymous-auth=true", "use `anonymous_paths`").await;
     argument("api_server", "--oidc-client-id=kube", "audiences = [\"kube\"]").await;
     argument("api_server", "--token-auth-file=/x", "--token-auth-file is not allowed").await;
-    argument("controller_manager", "--cluster-cidr=x", "use pod_cidrs").await;
+    argument("controller_manager", "--cluster-cidr=x", "use `pod_cidrs`").await;
     argument("scheduler", "--leader-elect=false", "it is always enabled").await;
 }
 
@@ -296,7 +296,7 @@ async fn warns_of_reduced_fault_tolerance() {
     check(one(json!({})), one(json!({"audit_log": false})), &[pauses]).await;
     check(json!({}), json!({"audit_log": false}), &[]).await;
     let closed = json!({"anonymous_paths": []});
-    let ready = "`anonymous_paths` lacks `/readyz`, which load balancers request to learn whether a node is ready.";
+    let ready = "`anonymous_paths` lacks `/readyz`, which load balancers request to learn whether a node is ready: add that path.";
     check(json!({}), closed.clone(), &[ready]).await;
     check(closed.clone(), closed, &[]).await;
 }
@@ -359,7 +359,7 @@ async fn checks_known_values_early() {
 
     check(with(json!({"pod_cidrs": ["10.96.0.0/16"]})), "pod_cidrs", "overlaps").await;
     let owned = json!({"api_server": {"extra_args": ["--secure-port=1"]}});
-    check(with(owned), "api_server.extra_args[0]", "use port").await;
+    check(with(owned), "api_server.extra_args[0]", "use `port`").await;
     check(with(json!({"version": "1.33.1"})), "version", "this provider supports").await;
     check(json!({"nodes": "?", "shutdown_delay": "1h"}), "shutdown_delay", "10 minutes").await;
     check_change(json!({}), with(json!({"version": "1.36.1"})), "version", "upgrade to 1.35").await;

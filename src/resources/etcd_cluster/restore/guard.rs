@@ -27,7 +27,8 @@ impl Doomed {
             return None;
         }
         let detail = format!(
-            "{} The hosts have already switched to the data of generation {generation}, and no generation is restored twice.",
+            "{} The restore with generation {generation} has already replaced the data and will not run again, so the new \
+             machines would have no data.",
             self.excess.as_ref()?
         );
         let advice = format!(

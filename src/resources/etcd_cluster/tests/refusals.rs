@@ -265,8 +265,8 @@ async fn warns_of_reduced_fault_tolerance() {
         assert!(!found.has_errors());
     };
     check("a b c", "a b c", &[]).await;
-    check("a b c", "a b c d", &["4 members tolerate no more failures than 3."]).await;
-    check("a b c", "a b", &["2 members tolerate no more failures than 1."]).await;
+    check("a b c", "a b c d", &["4 members are no safer than a cluster of 3."]).await;
+    check("a b c", "a b", &["2 members are no safer than a cluster of 1."]).await;
     check(
         "a b c",
         "a",

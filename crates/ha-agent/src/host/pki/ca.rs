@@ -68,7 +68,7 @@ impl Ca {
         let now = subject::begin(&mut params, now)?;
         let ends = now.checked_add(Duration::days(days.into()));
         params.not_after = ends.ok_or_else(|| {
-            AgentError::Invalid(format!("a lifetime of {days} days is out of range"))
+            AgentError::Invalid(format!("the lifetime of {days} days is out of range"))
         })?;
         params.distinguished_name = DistinguishedName::new();
         params

@@ -245,10 +245,7 @@ mod tests {
             assert_eq!(retained(&dir), ["a.db"]);
         };
         check(|it| it[77] ^= 1, "its digest does not match");
-        check(
-            |it| it.truncate(3000),
-            "its size of 3000 bytes is not a whole number of pages plus a digest",
-        );
+        check(|it| it.truncate(3000), "its size of 3000 bytes is invalid, so it may be truncated");
         check(Vec::clear, "it is empty");
         // A member with a damaged page sends it with a valid digest.
         check(
