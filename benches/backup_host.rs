@@ -56,7 +56,7 @@ impl BackupHost {
 
         let hosts = Arc::new(Hosts::new("a benchmark".to_owned(), Some(on.path("agents"))));
         let transport = Transport::Local { root: on.root("a") };
-        let targets = BTreeMap::from([("a".to_owned(), Target { name: "a".parse()?, transport })]);
+        let targets = BTreeMap::from([("a".into(), Target { name: "a".parse()?, transport })]);
         let mut fleet = Fleet::new(hosts, targets, "etcd_cluster-prod");
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         let no_hosts = BTreeSet::new();

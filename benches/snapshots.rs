@@ -91,7 +91,7 @@ impl Taker {
         let hosts = Arc::new(Hosts::new("a benchmark".to_owned(), Some(on.path("agents"))));
         let transport = Transport::Local { root: on.root(NODES[0]) };
         let target = Target { name: NODES[0].parse()?, transport };
-        let targets = BTreeMap::from([(NODES[0].to_owned(), target)]);
+        let targets = BTreeMap::from([(NODES[0].into(), target)]);
         let mut fleet = Fleet::new(hosts, targets, "etcd_cluster-store");
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         let no_hosts = BTreeSet::new();

@@ -10,7 +10,7 @@ use planner::artifacts::{Architecture, Digest, Project, Release, Version};
 use planner::control_plane::Component;
 
 use super::programs::Programs;
-use crate::engine::{Fleet, most_severe};
+use crate::engine::{Fleet, FleetKey, most_severe};
 
 /// The binaries that a service needs.
 #[derive(Clone, Copy, Debug)]
@@ -100,12 +100,12 @@ impl Programs {
     pub(super) async fn replace_outdated(
         &self,
         fleet: &mut Fleet,
-        hosts: &[impl ToString],
+        hosts: &[&str],
         binaries: Binaries<'_>,
         version: &impl ToString,
     ) -> Result<(), HostError> {
         let (keys, version) =
-            (hosts.iter().map(ToString::to_string).collect(), version.to_string());
+            (hosts.iter().copied().map(FleetKey::from).collect(), version.to_string());
         let done = fleet.some(&keys, async |_, host| {
             let projects = vec![binaries.project().name().to_owned()];
             let facts = host.facts(FactsRequest { projects, ..FactsRequest::default() }).await?;
@@ -182,7 +182,7 @@ mod tests {
         /// Installs the release from a file whose digest consists of the digit 1.
         async fn new(binaries: Binaries<'_>) -> Self {
             let transport = Transport::Custom(Arc::new(FakeHost::new("m1")));
-            let targets = [("a".to_owned(), Target { name: "a".parse().unwrap(), transport })];
+            let targets = [("a".into(), Target { name: "a".parse().unwrap(), transport })];
             let hosts = Arc::new(Hosts::new("anna".to_owned(), None));
             let fleet = Fleet::new(hosts, BTreeMap::from(targets), "service-a");
             let facts = FactsReply { architecture: "x86_64".to_owned(), ..FactsReply::default() };

@@ -12,8 +12,8 @@ use planner::health::Unusable;
 use super::host_state::Journal;
 use crate::actions::Issued;
 use crate::actions::signing::Issuer;
-use crate::engine::Fleet;
 use crate::engine::record::Claim;
+use crate::engine::{Fleet, FleetKey};
 
 /// The resource kind in the records on hosts.
 pub const KIND: &str = "etcd_cluster";
@@ -35,7 +35,7 @@ pub struct Access {
     /// The CA certificate, in PEM.
     pub ca: String,
     /// The client address of each member, by member name.
-    pub members: BTreeMap<String, SocketAddr>,
+    pub members: BTreeMap<FleetKey, SocketAddr>,
 }
 
 /// Issues a client certificate for `user`, valid for at most 24 hours. The first host that is able to signs it. No file is written.

@@ -9,8 +9,8 @@ use planner::operation::mark::{Mark, Marks, Purpose, agreed};
 use sha256::{Sha256, hex};
 use tokio::time::{Instant, timeout_at};
 
-use super::{is_former, seen};
-use crate::engine::{Fleet, chain};
+use super::seen;
+use crate::engine::{Fleet, FleetKey, chain};
 
 const DIRECTORY: &str = "/var/lib/ha/suspended";
 const OWN_FILE: &str = "this-host.json";
@@ -71,9 +71,9 @@ pub(super) async fn remove(host: &Locked, about: About<'_>) -> Result<(), HostEr
 /// The marks on the hosts of one resource.
 struct Survey {
     /// The marks on each host that has answered.
-    marks: BTreeMap<String, Marks>,
+    marks: BTreeMap<FleetKey, Marks>,
     /// The marks on the hosts of another resource that are the witnesses of this one.
-    of_witnesses: Option<BTreeMap<String, Marks>>,
+    of_witnesses: Option<BTreeMap<FleetKey, Marks>>,
     absent: Absent,
 }
 
@@ -98,7 +98,7 @@ impl Survey {
             if let Some(mark) = mark
                 && !(marks.contains_key(key) && is_blank(fleet, key).await)
             {
-                absent.hosts.insert(key.to_owned(), mark.clone());
+                absent.hosts.insert(key.to_string(), mark.clone());
             }
         }
         absent.others = reported.into_iter().cloned().collect();
@@ -106,18 +106,18 @@ impl Survey {
     }
 }
 
-async fn read_all(fleet: &Fleet, by: Instant) -> BTreeMap<String, Marks> {
-    let read_one = async |key: String| {
+async fn read_all(fleet: &Fleet, by: Instant) -> BTreeMap<FleetKey, Marks> {
+    let read_one = async |key: FleetKey| {
         let only = BTreeSet::from([key]);
         let answer = fleet.observe_some(&only, async |_, host| read(&host).await);
         timeout_at(by, answer).await.map(seen).unwrap_or_default()
     };
-    let keys: Vec<String> = fleet.keys().map(str::to_owned).collect();
+    let keys: Vec<FleetKey> = fleet.keys().cloned().collect();
     join_all(keys.into_iter().map(read_one)).await.into_iter().flatten().collect()
 }
 
 /// Returns true if a host is known to have no part of any cluster. A mark means nothing for a new or cleaned machine.
-async fn is_blank(fleet: &Fleet, key: &str) -> bool {
+async fn is_blank(fleet: &Fleet, key: &FleetKey) -> bool {
     let only = BTreeSet::from([key.to_owned()]);
     let answers = fleet.observe_some(&only, async |_, host| host.records(&[]).await).await;
     let is_of_service = |name: &str| {
@@ -136,8 +136,11 @@ pub async fn absent(fleet: &Fleet, by: Instant) -> Absent {
 pub async fn set_aside(fleet: &mut Fleet, by: Instant) -> bool {
     let survey = Survey::take(fleet, by).await;
     forget_outdated(fleet, &survey).await;
-    for (key, mark) in survey.absent.hosts.iter().filter(|(key, _)| !is_former(key)) {
-        fleet.set_aside(key, mark.explanation().into());
+    for (spelling, mark) in &survey.absent.hosts {
+        let key = FleetKey::from(spelling);
+        if !key.is_former() {
+            fleet.set_aside(&key, mark.explanation().into());
+        }
     }
     !survey.absent.hosts.is_empty()
 }
@@ -150,8 +153,9 @@ pub async fn tidy_up(fleet: &mut Fleet, by: Instant) {
 
 /// Removes the marks about the hosts that answer and are not out of service. Failures are only logged, because the next run tries again.
 async fn forget_outdated(fleet: &mut Fleet, survey: &Survey) {
-    let is_in_service =
-        |key: &str| survey.marks.contains_key(key) && !survey.absent.hosts.contains_key(key);
+    let is_in_service = |key: &FleetKey| {
+        survey.marks.contains_key(key) && !survey.absent.hosts.contains_key(key.as_str())
+    };
     let hosts = fleet.keys().zip(fleet.targets());
     let in_service: BTreeSet<String> =
         hosts.filter(|(key, _)| is_in_service(key)).map(|(_, target)| target.location()).collect();
@@ -170,7 +174,7 @@ async fn forget_outdated(fleet: &mut Fleet, survey: &Survey) {
 
 async fn forget_witnessed(
     fleet: &mut Fleet,
-    marks: &BTreeMap<String, Marks>,
+    marks: &BTreeMap<FleetKey, Marks>,
     locations: &BTreeSet<String>,
 ) {
     for (key, found) in marks {
@@ -180,7 +184,7 @@ async fn forget_witnessed(
     }
 }
 
-async fn try_to_remove(fleet: &mut Fleet, key: &str, about: About<'_>) {
+async fn try_to_remove(fleet: &mut Fleet, key: &FleetKey, about: About<'_>) {
     if let Err(error) = fleet.one(key, async |_, host| remove(&host, about).await).await {
         tracing::warn!(error = %chain(&error), "could not remove an outdated mark of a suspension");
     }

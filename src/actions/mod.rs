@@ -38,9 +38,7 @@ mod services;
 mod short_record;
 mod signing;
 
-pub use self::hosts::{
-    SeenHost, former_key, is_former, seen, shown_key, split_answers, unreachable,
-};
+pub use self::hosts::{SeenHost, seen, split_answers, unreachable};
 pub use self::identity::random_id;
 pub use self::owned_files::remove_own_files;
 pub use self::owned_resource::OwnedResource;

@@ -10,7 +10,7 @@ use planner::pki::rotation::{issuers, signer_directory};
 use planner::pki::{Certificate, Digest, Found, Profile, Usage};
 use rcgen::{CertificateParams, KeyPair};
 
-use crate::engine::{Fleet, all_unusable};
+use crate::engine::{Fleet, all_unusable, by_spelling};
 
 /// A client certificate and its private key. It does not implement `Debug`, so that the key cannot be logged.
 #[derive(Clone)]
@@ -94,7 +94,7 @@ impl Issuer<'_> {
             client_subject,
             lifetime,
         );
-        let sign = async |_: String, host: Host| {
+        let sign = async |_, host: Host| {
             let certificate = host.sign_for_client(request.clone()).await?;
             let signed = Certificate::parse(certificate.as_bytes()).ok();
             let is_ours =
@@ -106,7 +106,7 @@ impl Issuer<'_> {
             let call = "sign a client certificate".to_owned();
             Err(HostError::Failed { host: host.name().clone(), call, reason })
         };
-        let certificate = fleet.first(sign).await.map_err(|it| all_unusable(&it))?;
+        let certificate = fleet.first(sign).await.map_err(|it| by_spelling(all_unusable(&it)))?;
         Ok(Issued { certificate, key: client_key.key() })
     }
 }

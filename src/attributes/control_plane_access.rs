@@ -77,7 +77,7 @@ pub(crate) fn open_cluster(
     for (key, host) in known(&model.hosts, at, "hosts")?.into_iter().flatten() {
         // The host of a former node may name a connection that the provider block no longer has.
         match target(host, key, &at.attribute("hosts").key(key), client, None) {
-            Ok(target) => drop(targets.insert(key.clone(), target)),
+            Ok(target) => drop(targets.insert(key.into(), target)),
             Err(unresolved) => failure = Some(unresolved),
         }
     }
@@ -119,9 +119,9 @@ pub(crate) fn open(
             .host
             .known()
             .ok_or_else(|| wrong("hosts", "An entry of `hosts` has no `host`."))?;
-        targets.insert(key.clone(), target(transport, key, &at.attribute("host"), client, None)?);
+        targets.insert(key.into(), target(transport, key, &at.attribute("host"), client, None)?);
         nodes.insert(
-            key.clone(),
+            key.into(),
             SocketAddr::new(cluster_address(transport, &host.address, &at)?, port),
         );
     }
@@ -152,6 +152,7 @@ mod tests {
     use tfplugin::wire::notation::datum;
 
     use super::*;
+    use crate::engine::FleetKey;
     use crate::provider::tests::client;
 
     fn opened(edit: &Json) -> Result<(Access, Fleet), Unresolved> {
@@ -176,7 +177,7 @@ mod tests {
         let (access, fleet) = opened(&json!({})).unwrap();
         let nodes: Vec<_> = access.nodes.iter().map(|(k, it)| format!("{k} {it}")).collect();
         assert_eq!(nodes, ["a 127.0.0.2:7443", "b 127.0.0.3:7443"]);
-        assert!(fleet.keys().eq(["a", "b"]));
+        assert!(fleet.keys().map(FleetKey::as_str).eq(["a", "b"]));
     }
 
     #[tokio::test]

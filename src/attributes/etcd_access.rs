@@ -83,13 +83,13 @@ pub(crate) fn open(
             .host
             .known()
             .ok_or_else(|| invalid("hosts", "An entry of `hosts` has no `host`."))?;
-        targets.insert(key.clone(), target(transport, key, &at.attribute("host"), client, None)?);
+        targets.insert(key.into(), target(transport, key, &at.attribute("host"), client, None)?);
         let address = cluster_address(transport, &host.address, &at)?;
         let port = endpoint.known().and_then(|it| port(it));
         let port = port.ok_or_else(|| {
             invalid("endpoints", "An entry of `endpoints` is not an HTTPS URL with a port.")
         })?;
-        members.insert(key.clone(), SocketAddr::new(address, port));
+        members.insert(key.into(), SocketAddr::new(address, port));
     }
     let lock = format!("{KIND}-{name}");
     let fleet = Fleet::new(Arc::clone(&client.hosts), targets, &lock);
@@ -121,6 +121,7 @@ mod tests {
     use tfplugin::wire::notation::datum;
 
     use super::*;
+    use crate::engine::FleetKey;
     use crate::provider::tests::client;
 
     fn whole() -> Json {
@@ -148,7 +149,7 @@ mod tests {
         let (access, fleet) = opened(&whole()).unwrap();
         let members: Vec<_> = access.members.iter().map(|(k, it)| format!("{k} {it}")).collect();
         assert_eq!(members, ["a 127.0.0.2:2379", "b 127.0.0.3:2390"]);
-        assert!(fleet.keys().eq(["a", "b"]));
+        assert!(fleet.keys().map(FleetKey::as_str).eq(["a", "b"]));
     }
 
     #[tokio::test]
@@ -158,7 +159,7 @@ mod tests {
         let model = decode(&datum(&access, EtcdAccessModel::schema(0).ty())).unwrap();
         let (model, client) = (repaired(&Value::Known(model)), client(json!({}), &[]));
         let (access, _) = open(&model, &Path::root("etcd"), &client).unwrap();
-        assert!(access.members.keys().eq(["b"]));
+        assert!(access.members.keys().map(FleetKey::as_str).eq(["b"]));
     }
 
     #[tokio::test]

@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 
 use host::HostError;
 
+use super::FleetKey;
+
 /// The result of a call on each host, indexed by the host's key in the configuration.
-pub type Answers<T> = BTreeMap<String, Result<T, HostError>>;
+pub type Answers<T> = BTreeMap<FleetKey, Result<T, HostError>>;
 
 /// Returns the results of all hosts if the call succeeded on every host.
 ///
 /// # Errors
 /// Returns the most severe error among the hosts: `Interrupted`, then `Failed`, then `Unreachable`.
-pub fn most_severe<T>(answers: Answers<T>) -> Result<BTreeMap<String, T>, HostError> {
+pub fn most_severe<T>(answers: Answers<T>) -> Result<BTreeMap<FleetKey, T>, HostError> {
     let mut done = BTreeMap::new();
     let mut worst = None;
     for (key, answer) in answers {

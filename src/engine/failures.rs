@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use host::{ConnectError, HostError};
 use planner::health::{CommonCause, Unusable};
 
+use super::FleetKey;
+
 /// The latest failure of each host that is currently unusable. Clones share their entries.
 #[derive(Clone, Debug, Default)]
 pub struct Failures {
@@ -21,14 +23,14 @@ impl Failures {
         Self { suffix: format!(" of {resource}"), entries: Arc::clone(&self.entries) }
     }
 
-    /// Returns the failures by host.
+    /// Returns the failures by the words that a message uses for the host.
     pub fn all(&self) -> BTreeMap<String, Unusable> {
         self.entries().clone()
     }
 
     /// Stores the error of the latest attempt to use a host, or forgets the host's failure if there was no error.
-    pub(super) fn note(&self, key: &str, error: Option<&HostError>) {
-        let key = format!("{key}{}", self.suffix);
+    pub(super) fn note(&self, key: &FleetKey, error: Option<&HostError>) {
+        let key = format!("{}{}", key.in_words(), self.suffix);
         match error {
             Some(error) => self.entries().insert(key, unusable(error)),
             None => self.entries().remove(&key),
@@ -64,19 +66,19 @@ pub fn unusable(error: &HostError) -> Unusable {
 }
 
 /// Converts the errors of several hosts with [`unusable`].
-pub fn all_unusable(errors: &BTreeMap<String, HostError>) -> BTreeMap<String, Unusable> {
+pub fn all_unusable(errors: &BTreeMap<FleetKey, HostError>) -> BTreeMap<FleetKey, Unusable> {
     errors.iter().map(|(key, error)| (key.clone(), unusable(error))).collect()
 }
 
 /// Describes the errors of several hosts on one line, with each distinct cause once.
-pub fn causes(errors: &BTreeMap<String, HostError>) -> String {
+pub fn causes(errors: &BTreeMap<FleetKey, HostError>) -> String {
     CommonCause::clauses(&all_unusable(errors))
 }
 
 /// The errors of several hosts, as the source of one error about their resource.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", causes(.0))]
-pub struct AllFailed(pub BTreeMap<String, HostError>);
+pub struct AllFailed(pub BTreeMap<FleetKey, HostError>);
 
 /// Returns the causes that the message of this error states.
 pub fn stated_causes(error: &HostError) -> Vec<String> {

@@ -21,7 +21,7 @@ use super::converge::log_if_slow;
 use super::failures::chain;
 use super::gather::gather;
 use super::last_logged::LastLogged;
-use super::{Answers, Failures, Stopped, unusable};
+use super::{Answers, Failures, FleetKey, Stopped, unusable};
 
 /// Time for which a run keeps regarding a host as unreachable before it asks the connection pool again.
 const RECONNECT_DELAY: Duration = Duration::from_secs(10);
@@ -30,18 +30,18 @@ const RECONNECT_DELAY: Duration = Duration::from_secs(10);
 const RETRIES: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// The hosts of one resource, indexed by their keys in the user's configuration.
+/// The hosts of one resource, indexed by their keys.
 #[derive(Debug)]
 pub struct Fleet {
     hosts: Arc<Hosts>,
-    members: BTreeMap<String, Member>,
+    members: BTreeMap<FleetKey, Member>,
     failures: Failures,
     witnesses: Option<Box<Fleet>>,
 }
 
 #[derive(Debug)]
 struct Member {
-    key: String,
+    key: FleetKey,
     failures: Failures,
     lease: Lease,
     /// True if the last attempt to lock the host succeeded. If such a host disappears, it may be rebooting, so the run waits for it for
@@ -59,9 +59,9 @@ struct Member {
 
 impl Fleet {
     /// Creates a fleet without contacting any host. `lock` names the lock that prevents concurrent runs on the same resource.
-    pub fn new(hosts: Arc<Hosts>, targets: BTreeMap<String, Target>, lock: &str) -> Self {
+    pub fn new(hosts: Arc<Hosts>, targets: BTreeMap<FleetKey, Target>, lock: &str) -> Self {
         let failures = Failures::default();
-        let member = |(key, target): (String, Target)| {
+        let member = |(key, target): (FleetKey, Target)| {
             let member = Member {
                 key: key.clone(),
                 failures: failures.clone(),
@@ -87,7 +87,7 @@ impl Fleet {
     /// Returns a new fleet of the same hosts, which locks them under another name.
     #[must_use]
     pub fn with_lock(&self, lock: &str) -> Self {
-        let targets = self.keys().map(str::to_owned).zip(self.targets()).collect();
+        let targets = self.keys().cloned().zip(self.targets()).collect();
         Self::new(Arc::clone(&self.hosts), targets, lock)
     }
 
@@ -97,7 +97,7 @@ impl Fleet {
     }
 
     /// Makes every later call on a host fail as if the host were unreachable, with this reason.
-    pub fn set_aside(&mut self, key: &str, reason: Unusable) {
+    pub fn set_aside(&mut self, key: &FleetKey, reason: Unusable) {
         let Some(member) = self.members.get_mut(key) else { return };
         member.set_aside = Some(reason);
         member.is_expected = false;
@@ -120,8 +120,8 @@ impl Fleet {
     }
 
     /// Returns the keys of the hosts in sorted order.
-    pub fn keys(&self) -> impl Iterator<Item = &str> {
-        self.members.keys().map(String::as_str)
+    pub fn keys(&self) -> impl Iterator<Item = &FleetKey> {
+        self.members.keys()
     }
 
     /// Returns the connection settings of the hosts, in the order of their keys.
@@ -130,13 +130,13 @@ impl Fleet {
     }
 
     /// Returns true if the host is a directory of this machine.
-    pub fn is_local(&self, key: &str) -> bool {
+    pub fn is_local(&self, key: &FleetKey) -> bool {
         let transport = self.members.get(key).map(|it| &it.lease.target().transport);
         matches!(transport, Some(Transport::Local { .. }))
     }
 
     /// Returns the address at which SSH reaches a host, unless that is a DNS name.
-    pub fn ssh_address(&self, key: &str) -> Option<IpAddr> {
+    pub fn ssh_address(&self, key: &FleetKey) -> Option<IpAddr> {
         let Transport::Ssh(target) = &self.members.get(key)?.lease.target().transport else {
             return None;
         };
@@ -153,7 +153,7 @@ impl Fleet {
     ///
     /// # Errors
     /// Returns [`Stopped::Locked`] if another run holds the lock on any host. All locks of this run are then released.
-    pub async fn lock(&mut self, awaited: &BTreeSet<String>, by: Instant) -> Result<(), Stopped> {
+    pub async fn lock(&mut self, awaited: &BTreeSet<FleetKey>, by: Instant) -> Result<(), Stopped> {
         let locks = self.members.iter_mut().map(async |(key, member)| {
             let wait_policy =
                 if awaited.contains(key) { WaitPolicy::Boot(by) } else { WaitPolicy::Once };
@@ -181,7 +181,7 @@ impl Fleet {
     /// that was reachable before may be rebooting, so it is waited for, up to the boot timeout of its connection.
     pub async fn each<T: Send, F, A>(&mut self, ask: F) -> Answers<T>
     where
-        F: Fn(String, Locked) -> A + Sync,
+        F: Fn(FleetKey, Locked) -> A + Sync,
         A: Future<Output = Result<T, HostError>> + Send,
     {
         let ask = &ask;
@@ -205,9 +205,9 @@ impl Fleet {
 
     /// Calls `ask` concurrently on the hosts in `keys`, under this run's lock. Calls are not retried, so `ask` may make changes. Unknown
     /// keys are ignored.
-    pub async fn some<T: Send, F, A>(&mut self, keys: &BTreeSet<String>, ask: F) -> Answers<T>
+    pub async fn some<T: Send, F, A>(&mut self, keys: &BTreeSet<FleetKey>, ask: F) -> Answers<T>
     where
-        F: Fn(String, Locked) -> A + Sync,
+        F: Fn(FleetKey, Locked) -> A + Sync,
         A: Future<Output = Result<T, HostError>> + Send,
     {
         let ask = &ask;
@@ -224,13 +224,18 @@ impl Fleet {
     ///
     /// # Errors
     /// Fails if the host cannot be reached or locked, or if `ask` fails.
-    pub async fn one<T, F, A>(&mut self, key: &str, ask: F) -> Result<Option<T>, HostError>
+    pub async fn one<T, F, A>(
+        &mut self,
+        key: impl Into<FleetKey>,
+        ask: F,
+    ) -> Result<Option<T>, HostError>
     where
-        F: Fn(String, Locked) -> A,
+        F: Fn(FleetKey, Locked) -> A,
         A: Future<Output = Result<T, HostError>>,
     {
-        match self.members.get_mut(key) {
-            Some(member) => member.ask(key, &ask).await.map(Some),
+        let key = key.into();
+        match self.members.get_mut(&key) {
+            Some(member) => member.ask(&key, &ask).await.map(Some),
             None => Ok(None),
         }
     }
@@ -238,16 +243,16 @@ impl Fleet {
     /// Calls `ask` on all hosts concurrently without locking them, for read-only observations.
     pub async fn observe<T: Send, F, A>(&self, ask: F) -> Answers<T>
     where
-        F: Fn(String, Host) -> A + Sync,
+        F: Fn(FleetKey, Host) -> A + Sync,
         A: Future<Output = Result<T, HostError>> + Send,
     {
         self.observe_some(&self.members.keys().cloned().collect(), ask).await
     }
 
     /// Calls `ask` concurrently on the hosts in `keys` without locking them, for read-only observations.
-    pub async fn observe_some<T: Send, F, A>(&self, keys: &BTreeSet<String>, ask: F) -> Answers<T>
+    pub async fn observe_some<T: Send, F, A>(&self, keys: &BTreeSet<FleetKey>, ask: F) -> Answers<T>
     where
-        F: Fn(String, Host) -> A + Sync,
+        F: Fn(FleetKey, Host) -> A + Sync,
         A: Future<Output = Result<T, HostError>> + Send,
     {
         let ask = &ask;
@@ -264,9 +269,9 @@ impl Fleet {
     ///
     /// # Errors
     /// If the call fails on every host, returns each host's error under that host's key.
-    pub async fn first<T, F, A>(&self, ask: F) -> Result<T, BTreeMap<String, HostError>>
+    pub async fn first<T, F, A>(&self, ask: F) -> Result<T, BTreeMap<FleetKey, HostError>>
     where
-        F: Fn(String, Host) -> A,
+        F: Fn(FleetKey, Host) -> A,
         A: Future<Output = Result<T, HostError>>,
     {
         let asked = self
@@ -286,12 +291,12 @@ impl Fleet {
 
     async fn ask_unlocked<T, F, A>(
         &self,
-        key: &str,
+        key: &FleetKey,
         member: &Member,
         ask: &F,
     ) -> Result<T, HostError>
     where
-        F: Fn(String, Host) -> A,
+        F: Fn(FleetKey, Host) -> A,
         A: Future<Output = Result<T, HostError>>,
     {
         member.fail_if_recently_unreachable()?;
@@ -305,8 +310,8 @@ impl Fleet {
     }
 
     /// Returns the verified SSH public key of each host ("ssh-ed25519 AAAA…"), for pinning.
-    pub fn host_keys(&self) -> BTreeMap<String, String> {
-        let key = |(key, member): (&String, &Member)| {
+    pub fn host_keys(&self) -> BTreeMap<FleetKey, String> {
+        let key = |(key, member): (&FleetKey, &Member)| {
             Some((key.clone(), member.lease.host_key().or_else(|| member.host_key.get().cloned())?))
         };
         self.members.iter().filter_map(key).collect()
@@ -326,9 +331,9 @@ impl Member {
         WaitPolicy::Boot(Instant::now() + self.lease.target().boot_wait())
     }
 
-    async fn ask<T, F, A>(&mut self, key: &str, ask: &F) -> Result<T, HostError>
+    async fn ask<T, F, A>(&mut self, key: &FleetKey, ask: &F) -> Result<T, HostError>
     where
-        F: Fn(String, Locked) -> A,
+        F: Fn(FleetKey, Locked) -> A,
         A: Future<Output = Result<T, HostError>>,
     {
         let host = self.locked(self.wait_policy()).await?;
@@ -413,7 +418,7 @@ mod tests {
         let hosts = Arc::new(Hosts::new(caller.to_owned(), None));
         let target = |(key, fake): (&str, &FakeHost)| {
             let transport = Transport::Custom(Arc::new(fake.clone()));
-            (key.to_owned(), Target { name: key.parse().unwrap(), transport })
+            (key.into(), Target { name: key.parse().unwrap(), transport })
         };
         let targets = ["a", "b", "c"].into_iter().zip(fakes).map(target).collect();
         Fleet::new(hosts, targets, "service-x")
@@ -436,14 +441,14 @@ mod tests {
         let seen: Vec<_> = answers.values().map(|it| it.as_ref().ok().copied()).collect();
         assert_eq!(seen, [Some(1), None, Some(1)]);
 
-        fleet.lock(&BTreeSet::from(["b".to_owned()]), by).await.unwrap();
+        fleet.lock(&BTreeSet::from(["b".into()]), by).await.unwrap();
         assert!(began.elapsed() > Duration::from_mins(4));
         let late = fakes[1].clone();
         tokio::spawn(async move {
             tokio::time::sleep(Duration::from_secs(20)).await;
             late.set_unreachable(false);
         });
-        fleet.lock(&BTreeSet::from(["b".to_owned()]), by + Duration::from_mins(5)).await.unwrap();
+        fleet.lock(&BTreeSet::from(["b".into()]), by + Duration::from_mins(5)).await.unwrap();
         assert_eq!(most_severe(fleet.each(async |_, _| Ok(())).await).unwrap().len(), 3);
     }
 
@@ -454,9 +459,9 @@ mod tests {
         let mut own = fleet("anna", &fakes);
         let other = fleet("anna", &fakes).reporting_to(own.failures().of("the other"));
         let failed = |it: &Fleet| it.failures().all().into_keys().collect::<Vec<_>>();
-        let observe = async |key: String, host: Locked| {
+        let observe = async |key: FleetKey, host: Locked| {
             let (host, call) = (host.name().clone(), "report".to_owned());
-            if key == "c" {
+            if key.as_str() == "c" {
                 Err(HostError::Failed { host, call, reason: "no".to_owned() })
             } else {
                 Ok(())
@@ -531,7 +536,7 @@ mod tests {
             Target { name: "a".parse().unwrap(), transport: Transport::Custom(frozen.clone()) };
         let hosts = Arc::new(Hosts::new("anna".to_owned(), None));
         hosts.expect_lost(&target);
-        let mut fleet = Fleet::new(hosts, BTreeMap::from([("a".to_owned(), target)]), "service-x");
+        let mut fleet = Fleet::new(hosts, BTreeMap::from([("a".into(), target)]), "service-x");
         fleet.lock(&BTreeSet::new(), Instant::now()).await.unwrap();
         for _ in 0..3 {
             sleep(Duration::from_secs(30)).await;
@@ -578,7 +583,7 @@ mod tests {
         fakes[0].set_unreachable(true);
         let fleet = fleet("anna", &fakes);
         let reported = fleet.first(async |key, host| {
-            if key == "b" {
+            if key.as_str() == "b" {
                 // Simulate a host that hangs.
                 std::future::pending::<()>().await;
             }
@@ -604,7 +609,7 @@ mod tests {
             HostError::Interrupted { host: host(), call: "y".to_owned(), source: cause() },
             HostError::Failed { host: host(), call: "y".to_owned(), reason: "z".to_owned() },
         ];
-        let keys = ["a", "b", "c"].map(str::to_owned);
+        let keys = ["a", "b", "c"].map(FleetKey::from);
         let answers: Answers<()> = keys.into_iter().zip(errors.into_iter().map(Err)).collect();
         assert!(matches!(most_severe(answers), Err(HostError::Interrupted { .. })));
     }

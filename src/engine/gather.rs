@@ -5,11 +5,15 @@ use std::sync::{Mutex, PoisonError};
 
 use futures_util::future::{BoxFuture, join_all};
 
+use super::FleetKey;
+
 /// Runs the calls concurrently, and returns their answers.
 ///
 /// The calls are boxed, and the answers inserted one by one, to keep the build short: `join_all` and `collect` would otherwise be
 /// compiled anew for each of the hundreds of callers, with a queue and a sort.
-pub(super) async fn gather<T: Send>(calls: Vec<BoxFuture<'_, (String, T)>>) -> BTreeMap<String, T> {
+pub(super) async fn gather<T: Send>(
+    calls: Vec<BoxFuture<'_, (FleetKey, T)>>,
+) -> BTreeMap<FleetKey, T> {
     let answers = Mutex::new(BTreeMap::new());
     let mut all: Vec<BoxFuture<'_, ()>> = Vec::new();
     for call in calls {

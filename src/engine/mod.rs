@@ -11,6 +11,7 @@ mod cluster_lock;
 mod converge;
 mod failures;
 mod fleet;
+mod fleet_key;
 mod gather;
 mod last_logged;
 mod poll;
@@ -37,6 +38,7 @@ pub use self::failures::{
     AllFailed, Failures, all_unusable, causes, chain, stated_causes, unusable,
 };
 pub use self::fleet::Fleet;
+pub use self::fleet_key::{FleetKey, by_spelling, current_hosts};
 pub use self::poll::{poll, poll_until};
 pub use self::progress::Progress;
 pub use self::step_plan::{End, StepPlan, plan_lines, steps_of};

@@ -6,6 +6,7 @@ use host::HostError;
 use planner::Kind;
 use planner::name::List;
 
+use super::FleetKey;
 use super::preflight::{BlockedRoutes, PreflightError};
 
 /// The reason why a run ended early. Its progress up to that point is in [`super::Converged`].
@@ -19,7 +20,7 @@ pub enum Stopped {
     Locked(#[source] HostError),
     /// Hosts failed the preflight checks; each entry is a host's key and a reason. Nothing was changed.
     #[error("{}", preflight_failures(.0))]
-    PreflightFailed(Vec<(String, PreflightError)>),
+    PreflightFailed(Vec<(FleetKey, PreflightError)>),
     /// Required network connections between hosts are blocked. Nothing was changed.
     #[error("{0}")]
     Disconnected(Box<BlockedRoutes>),
@@ -87,7 +88,7 @@ impl Stopped {
     }
 }
 
-fn preflight_failures(unsuitable: &[(String, PreflightError)]) -> String {
+fn preflight_failures(unsuitable: &[(FleetKey, PreflightError)]) -> String {
     let reported: Vec<_> =
         unsuitable.iter().map(|(key, it)| format!("{key} cannot be used: {it}")).collect();
     reported.join("; ")
@@ -129,8 +130,8 @@ mod tests {
         );
         check(
             &Stopped::PreflightFailed(vec![
-                ("a".to_owned(), PreflightError::NoMachine),
-                ("b".to_owned(), PreflightError::NotRoot),
+                ("a".into(), PreflightError::NoMachine),
+                ("b".into(), PreflightError::NotRoot),
             ]),
             &["a cannot be used: it has no machine-id: run `systemd-machine-id-setup` there; \
                b cannot be used: the agent does not run as root: log in as root, or allow the SSH user to use sudo"],

@@ -15,9 +15,9 @@ use tfplugin::value::Value;
 use tokio::time::{Instant, timeout};
 
 use super::host_resource::instances::reused_locations;
-use crate::actions::{OwnedResource, former_key, record_name};
+use crate::actions::{OwnedResource, record_name};
 use crate::attributes::hosts::HostConfig;
-use crate::engine::{Attempt, Converged, Fleet, Run, Stopped, unusable};
+use crate::engine::{Attempt, Converged, Fleet, FleetKey, Run, Stopped, unusable};
 use crate::provider::host_key_pins::{HostKeyPins, Locations, location_of};
 use crate::provider::host_model::{HostModel, target};
 use crate::provider::{Client, Unresolved};
@@ -29,22 +29,22 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 /// The inputs of a run. The maps are indexed by the hosts' keys in the fleet.
 pub(crate) struct RunInputs<RunConfig, HostLayout, Extra = ()> {
     pub(crate) run_config: RunConfig,
-    pub(crate) layouts: BTreeMap<String, HostLayout>,
-    pub(crate) targets: BTreeMap<String, Target>,
+    pub(crate) layouts: BTreeMap<FleetKey, HostLayout>,
+    pub(crate) targets: BTreeMap<FleetKey, Target>,
     pub(crate) locations: Locations,
     pub(crate) extra: Extra,
 }
 
 /// The hosts of a resource, indexed by their keys in the fleet.
 pub(crate) struct HostSet<HostLayout> {
-    pub(crate) layouts: BTreeMap<String, HostLayout>,
-    pub(crate) targets: BTreeMap<String, Target>,
+    pub(crate) layouts: BTreeMap<FleetKey, HostLayout>,
+    pub(crate) targets: BTreeMap<FleetKey, Target>,
     pub(crate) locations: Locations,
 }
 
 impl<HostLayout> HostSet<HostLayout> {
     /// Resolves the hosts in `parts`, which must list the desired hosts first and then those of the prior state. `map` is the path of
-    /// the attribute that lists them. A host that is to be removed gets its key from [`former_key`]. The pin of a replaced machine is
+    /// the attribute that lists them. A host that is to be removed gets its key from [`FleetKey::former`]. The pin of a replaced machine is
     /// ignored, and the run then pins the key of the new machine.
     ///
     /// # Errors
@@ -78,7 +78,8 @@ impl<HostLayout> HostSet<HostLayout> {
                 let previous = host_key_pins.previous(host, earlier.filter_map(|it| it.1.known()));
                 ssh.previous_host_key = previous.map(str::to_owned);
             }
-            let fleet_key = if is_former { former_key(&name) } else { key.clone() };
+            let fleet_key =
+                if is_former { FleetKey::former(&name) } else { FleetKey::current(&name) };
             let layout =
                 layout(&ResolvedHost { key, name, host, at, transport: &transport }, part)?;
             host_set.locations.insert(fleet_key.clone(), location_of(host));
@@ -113,10 +114,10 @@ pub(crate) struct RunResult<Observed, HostObservation> {
     pub(crate) id: String,
     pub(crate) observed: Option<Observed>,
     pub(crate) stopped: Option<Stopped>,
-    pub(crate) observations: BTreeMap<String, HostObservation>,
+    pub(crate) observations: BTreeMap<FleetKey, HostObservation>,
     pub(crate) locations: Locations,
     /// The SSH host keys that the hosts presented.
-    pub(crate) shown: BTreeMap<String, String>,
+    pub(crate) shown: BTreeMap<FleetKey, String>,
     /// The hosts that the run could not use when it ended.
     pub(crate) unusable: UnusableHosts,
     /// True if the run has performed a step, or has failed in one.
@@ -127,7 +128,7 @@ pub(crate) struct RunResult<Observed, HostObservation> {
 impl<Observed, HostObservation> RunResult<Observed, HostObservation> {
     /// Builds the result from the outcome of the convergence loop. The caller fills in `locations`, `shown` and `unusable` later.
     pub(crate) fn ended<Step>(
-        (id, observations): (&str, &BTreeMap<String, HostObservation>),
+        (id, observations): (&str, &BTreeMap<FleetKey, HostObservation>),
         converged: Converged<Observed, Step>,
         warnings: Diagnostics,
     ) -> Self
@@ -181,7 +182,7 @@ impl<Observed, HostObservation> RunResult<Observed, HostObservation> {
 /// Creates the fleet of a resource without contacting any host.
 pub(crate) fn fleet(
     client: &Client,
-    targets: BTreeMap<String, Target>,
+    targets: BTreeMap<FleetKey, Target>,
     own: &OwnedResource,
 ) -> Fleet {
     Fleet::new(Arc::clone(&client.hosts), targets, &record_name(&own.claim))
@@ -193,9 +194,9 @@ pub(crate) fn fleet(
 /// lock, because its holder may need them: a restore of etcd locks the hosts of the control plane.
 pub(crate) async fn locked(
     client: &Client,
-    targets: BTreeMap<String, Target>,
+    targets: BTreeMap<FleetKey, Target>,
     own: &OwnedResource,
-    awaited: &BTreeSet<String>,
+    awaited: &BTreeSet<FleetKey>,
     run: &Run,
 ) -> Result<Fleet, Stopped> {
     let boot_wait = targets.values().map(Target::boot_wait).max().unwrap_or_default();
@@ -220,15 +221,15 @@ pub(crate) async fn locked(
 /// Returns the hosts that are still unreachable after their `boot_wait`, or that reject the connection.
 pub(crate) async fn await_new_machines(
     client: &Client,
-    targets: &BTreeMap<String, Target>,
-    keys: &BTreeSet<String>,
+    targets: &BTreeMap<FleetKey, Target>,
+    keys: &BTreeSet<FleetKey>,
     run: &Run,
 ) -> UnusableHosts {
     let began = Instant::now();
     let failures = targets.iter().filter(|it| keys.contains(it.0)).map(async |(key, target)| {
         let wait_policy = WaitPolicy::Boot(run.by.min(began + target.boot_wait()));
         let error = client.hosts.connect(target, wait_policy).await.err()?;
-        Some((key.clone(), unusable(&error)))
+        Some((key.to_string(), unusable(&error)))
     });
     join_all(failures).await.into_iter().flatten().collect()
 }
@@ -238,20 +239,20 @@ pub(crate) async fn await_new_machines(
 pub(crate) fn new_members<'a>(
     before: impl Iterator<Item = &'a str>,
     wanted: impl Iterator<Item = &'a str>,
-) -> BTreeSet<String> {
+) -> BTreeSet<FleetKey> {
     let before: BTreeSet<_> = before.collect();
-    wanted.filter(|it| !before.contains(it)).map(str::to_owned).collect()
+    wanted.filter(|it| !before.contains(it)).map(FleetKey::from).collect()
 }
 
 /// Writes changes of state-only attributes to the records of the hosts that answer within `RECORD_TIMEOUT`. Failures are ignored: the
 /// state holds the change, and the next run writes it to the hosts.
 pub(crate) async fn update_host_records(
     client: &Client,
-    targets: BTreeMap<String, Target>,
+    targets: BTreeMap<FleetKey, Target>,
     own: &OwnedResource,
 ) {
     let mut fleet = fleet(client, targets, own);
-    let keys = fleet.keys().map(str::to_owned).collect();
+    let keys = fleet.keys().cloned().collect();
     let written = fleet.some(&keys, async |_, host| own.update_record(&host).await);
     if timeout(RECORD_TIMEOUT, written).await.is_err() {
         tracing::warn!("timed out updating the resource's record on some hosts");

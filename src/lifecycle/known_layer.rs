@@ -49,7 +49,7 @@ impl Known {
         let mut targets = BTreeMap::new();
         for (key, host) in self.access["hosts"].as_object().into_iter().flatten() {
             let host: HostModel = configured(&host["host"])?;
-            targets.insert(key.clone(), target(&host, key, &at, client, None).map_err(error)?);
+            targets.insert(key.into(), target(&host, key, &at, client, None).map_err(error)?);
         }
         // Nothing locks a host through this fleet, so the lock needs no name.
         Ok((layer, Fleet::new(Arc::clone(&client.hosts), targets, "")))

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 use tfplugin::model::{Model, configured};
 
-use crate::actions::{SeenHost, former_key, is_former};
+use crate::actions::SeenHost;
+use crate::engine::FleetKey;
 use crate::provider::host_key_pins::Locations;
 
 /// The configuration entries of the partly set up hosts, by key, in the JSON format of the records. Kept in the private state.
@@ -33,9 +34,10 @@ impl UnfinishedHosts {
     /// finding for each observed host that still needs cleaning up.
     pub(crate) fn drift<HostObservation: SeenHost>(
         &mut self,
-        observations: &mut BTreeMap<String, HostObservation>,
+        observations: &mut BTreeMap<FleetKey, HostObservation>,
     ) -> Vec<Finding> {
-        let former: BTreeMap<_, _> = observations.extract_if(.., |key, _| is_former(key)).collect();
+        let former: BTreeMap<_, _> =
+            observations.extract_if(.., |key, _| key.is_former()).collect();
         // A machine that is also a current host, under another address, needs no cleanup.
         let needs_cleanup = |it: &HostObservation| {
             it.is_ours() && !observations.values().any(|other| other.machine() == it.machine())
@@ -55,7 +57,7 @@ impl UnfinishedHosts {
         &mut self,
         states: &[Json],
         locations: &Locations,
-        observations: &BTreeMap<String, HostObservation>,
+        observations: &BTreeMap<FleetKey, HostObservation>,
     ) {
         let is_in_state = |key: &str, part: &Json| {
             states
@@ -91,8 +93,8 @@ fn connection(part: &Json) -> Map<String, Json> {
 }
 
 /// Returns the key that a host has in the fleet once it is no longer configured.
-fn fleet_key(key: &str) -> Option<String> {
-    key.parse::<Name>().ok().map(|it| former_key(&it))
+fn fleet_key(key: &str) -> Option<FleetKey> {
+    key.parse::<Name>().ok().map(|it| FleetKey::former(&it))
 }
 
 #[cfg(test)]
@@ -115,11 +117,11 @@ mod tests {
     }
 
     /// Parses observations such as `+a -b`, where `+` marks a host with files of the resource.
-    fn observations(text: &str) -> BTreeMap<String, HostObservation> {
+    fn observations(text: &str) -> BTreeMap<FleetKey, HostObservation> {
         let observe = |it: &str| {
             let (sign, key) = it.split_at(1);
             let machine = key.trim_start_matches("former/").to_owned();
-            (key.to_owned(), HostObservation(sign == "+", MachineId(machine)))
+            (key.into(), HostObservation(sign == "+", MachineId(machine)))
         };
         text.split_whitespace().map(observe).collect()
     }
@@ -129,7 +131,7 @@ mod tests {
         Json::Object(keys.split_whitespace().map(part).collect())
     }
 
-    fn locations(observations: &BTreeMap<String, HostObservation>) -> Locations {
+    fn locations(observations: &BTreeMap<FleetKey, HostObservation>) -> Locations {
         observations.keys().map(|it| (it.clone(), String::new())).collect()
     }
 
@@ -164,7 +166,7 @@ mod tests {
     fn forgets_hosts_that_never_answer() {
         let mut begun = UnfinishedHosts(parts("b").as_object().unwrap().clone());
         assert_eq!(begun.drift(&mut observations("+a")), []);
-        let locations = Locations::from([("former/b".to_owned(), String::new())]);
+        let locations = Locations::from([("former/b".into(), String::new())]);
         begun.after(&[parts("a")], &locations, &observations("+a"));
         assert_eq!(begun, UnfinishedHosts::default());
     }

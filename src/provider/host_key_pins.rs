@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::host_model::HostModel;
+use crate::engine::FleetKey;
 
 /// Pinned host keys, indexed by SSH address and port. They are not indexed by the host's key in the configuration, because the user may
 /// point that key to another machine.
@@ -13,7 +14,7 @@ use super::host_model::HostModel;
 pub(crate) struct HostKeyPins(BTreeMap<String, String>);
 
 /// The SSH address and port of each host, indexed by its key in the fleet.
-pub(crate) type Locations = BTreeMap<String, String>;
+pub(crate) type Locations = BTreeMap<FleetKey, String>;
 
 /// Returns the SSH address and port under which the host's key is pinned.
 pub(crate) fn location_of(host: &HostModel) -> String {
@@ -40,7 +41,7 @@ impl HostKeyPins {
 
     /// Pins the keys that the hosts presented during a run, replacing earlier pins. Both maps are indexed by the hosts' keys in the
     /// fleet.
-    pub(crate) fn take(&mut self, locations: &Locations, shown: &BTreeMap<String, String>) {
+    pub(crate) fn take(&mut self, locations: &Locations, shown: &BTreeMap<FleetKey, String>) {
         let shown = shown.iter().filter_map(|(key, it)| Some((locations.get(key)?, it)));
         self.0.extend(shown.map(|(location, it)| (location.clone(), it.clone())));
     }
@@ -49,7 +50,7 @@ impl HostKeyPins {
     pub(crate) fn trust_on_first_use(
         &mut self,
         locations: &Locations,
-        key: &str,
+        key: &FleetKey,
         shown: Option<&str>,
     ) {
         if let (Some(shown), Some(location)) = (shown, locations.get(key)) {
@@ -81,16 +82,16 @@ mod tests {
 
     #[test]
     fn keeps_key_by_address() {
-        let locations = Locations::from([("a".to_owned(), location_of(&host("192.0.2.1", None)))]);
+        let locations = Locations::from([("a".into(), location_of(&host("192.0.2.1", None)))]);
         let mut host_key_pins = HostKeyPins::default();
-        host_key_pins.trust_on_first_use(&locations, "a", Some("first"));
-        host_key_pins.trust_on_first_use(&locations, "a", Some("second"));
-        host_key_pins.trust_on_first_use(&locations, "b", Some("of nobody"));
+        host_key_pins.trust_on_first_use(&locations, &"a".into(), Some("first"));
+        host_key_pins.trust_on_first_use(&locations, &"a".into(), Some("second"));
+        host_key_pins.trust_on_first_use(&locations, &"b".into(), Some("of nobody"));
         assert_eq!(host_key_pins.of(&host("192.0.2.1", None)), Some("first"));
         // The configuration now points the key `a` to another machine.
         assert_eq!(host_key_pins.of(&host("192.0.2.2", None)), None);
         assert_eq!(host_key_pins.of(&host("192.0.2.1", Some(2222))), None);
-        host_key_pins.take(&locations, &BTreeMap::from([("a".to_owned(), "third".to_owned())]));
+        host_key_pins.take(&locations, &BTreeMap::from([("a".into(), "third".to_owned())]));
         assert_eq!(host_key_pins.of(&host("192.0.2.1", None)), Some("third"));
         host_key_pins.retain([&host("192.0.2.2", None)].into_iter());
         assert_eq!(host_key_pins, HostKeyPins::default());

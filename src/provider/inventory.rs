@@ -19,6 +19,7 @@ use tfplugin::serve::log_directory;
 
 use super::host_key_pins::HostKeyPins;
 use crate::actions::local_file::{create_file, remove_file, replace_file};
+use crate::engine::FleetKey;
 use crate::engine::record::Record;
 
 /// The short name of the provider, as in `terraform-provider-ha`.
@@ -145,7 +146,7 @@ impl Inventory {
         resource: &str,
         id: &str,
         mut access: Json,
-        host_keys: &BTreeMap<String, String>,
+        host_keys: &BTreeMap<FleetKey, String>,
     ) {
         let path = self.path(resource, id);
         let before: Option<Known> = read(&path);
@@ -256,12 +257,12 @@ mod tests {
     fn forgets_key_of_replaced_machine() {
         let home = tempfile::tempdir().unwrap();
         let inventory = Inventory::new(home.path(), Json::Null);
-        let key_after = |id: &str, shown: &BTreeMap<String, String>| {
+        let key_after = |id: &str, shown: &BTreeMap<FleetKey, String>| {
             let access = json!({"hosts": {"a": {"host": {"address": "h", "instance_id": id}}}});
             inventory.keep("ha_etcd_cluster", "1", access, shown);
             inventory.all().unwrap()[0].access["hosts"]["a"]["host"]["host_key"].clone()
         };
-        assert_eq!(key_after("old", &BTreeMap::from([("a".to_owned(), PIN.to_owned())])), PIN);
+        assert_eq!(key_after("old", &BTreeMap::from([("a".into(), PIN.to_owned())])), PIN);
         assert_eq!(key_after("old", &BTreeMap::new()), PIN);
         assert_eq!(key_after("new", &BTreeMap::new()), Json::Null);
     }
@@ -275,7 +276,7 @@ mod tests {
             "id": "1", "name": "prod", "ca_certificate": "x", "endpoints": ["https://10.0.0.1:2379"],
             "hosts": {"a": {"host": {"address": "10.0.0.1", "port": 2222}, "address": "10.0.0.1"}},
         });
-        let shown = BTreeMap::from([("a".to_owned(), PIN.to_owned())]);
+        let shown = BTreeMap::from([("a".into(), PIN.to_owned())]);
         // The second time, the host does not answer.
         for shown in [shown, BTreeMap::new()] {
             inventory.keep("ha_etcd_cluster", "1-a", access.clone(), &shown);

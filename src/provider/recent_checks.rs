@@ -8,9 +8,8 @@ use host::Target;
 use planner::health::Health;
 use tokio::time::Instant;
 
-use crate::actions::is_former;
 use crate::actions::layer::Layer;
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 
 /// The results that no data source has taken yet.
 #[derive(Debug, Default)]
@@ -19,7 +18,7 @@ pub(crate) struct RecentChecks(Mutex<Vec<Check>>);
 #[derive(Debug)]
 struct Check {
     layer: Layer,
-    hosts: Vec<(String, Target)>,
+    hosts: Vec<(FleetKey, Target)>,
     health: Health,
 }
 
@@ -57,9 +56,9 @@ impl RecentChecks {
     }
 }
 
-fn hosts(fleet: &Fleet) -> Vec<(String, Target)> {
-    let all = fleet.keys().map(str::to_owned).zip(fleet.targets());
-    all.filter(|it| !is_former(&it.0)).collect()
+fn hosts(fleet: &Fleet) -> Vec<(FleetKey, Target)> {
+    let all = fleet.keys().cloned().zip(fleet.targets());
+    all.filter(|(key, _)| !key.is_former()).collect()
 }
 
 #[cfg(test)]
@@ -88,7 +87,7 @@ mod tests {
         let fleet = |address: &str| {
             let host = configured(&json!({"address": address})).unwrap();
             let target = target(&host, "a", &Path::root("hosts"), &client, None).unwrap();
-            Fleet::new(Arc::clone(&client.hosts), BTreeMap::from([("a".to_owned(), target)]), "")
+            Fleet::new(Arc::clone(&client.hosts), BTreeMap::from([("a".into(), target)]), "")
         };
         let pool = |name: &str| Layer::NodePool(name.to_owned());
         let health = Health { tolerated_failures: 7, ..Health::default() };

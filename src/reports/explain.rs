@@ -89,8 +89,7 @@ mod tests {
             assert!(diag.detail().ends_with(hint), "{}", diag.detail());
         };
         check(&Stopped::Refused("two of three are down".into()), "The state has it all.");
-        let invalid_error =
-            vec![("b".to_owned(), crate::engine::preflight::PreflightError::NotRoot)];
+        let invalid_error = vec![("b".into(), crate::engine::preflight::PreflightError::NotRoot)];
         check(
             &Stopped::PreflightFailed(invalid_error),
             "Nothing was changed. Fix the problem above, then apply again.",

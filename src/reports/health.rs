@@ -11,6 +11,7 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::value::Value;
 use tokio::time::Instant;
 
+use crate::engine::FleetKey;
 use crate::provider::REQUIRE_HEALTHY;
 
 /// Timeout for a health check outside a refresh. The slowest check watches a unit for 8 s and then probes it for 10 s.
@@ -24,7 +25,7 @@ pub(crate) struct Refreshed {
     /// Warnings, whose titles [`report`] prefixes with the name of the resource.
     pub(crate) warnings: Diagnostics,
     /// The hosts that could not be checked, each with the reason.
-    pub(crate) unchecked: BTreeMap<String, Unusable>,
+    pub(crate) unchecked: BTreeMap<FleetKey, Unusable>,
     /// Hosts whose service exits for a reason that `warnings` explains and that no apply repairs.
     pub(crate) explained: BTreeSet<String>,
     /// Drift by host that is reported only if the health check finds no cause on that host.
@@ -66,7 +67,7 @@ pub(crate) fn report(
         // A missing record already says why the host has no services to check.
         let lacks_record = drift.hosts(About::NoRecord).any(|it| it == host);
         if let (Err(reason), false) = (checked, lacks_record) {
-            unchecked.entry(host).or_insert(reason);
+            unchecked.entry(FleetKey::from(&host)).or_insert(reason);
         }
     }
     symptoms.retain(|host, _| {
@@ -76,7 +77,8 @@ pub(crate) fn report(
     let repairable = health.problems.extract_if(.., |it| it.fault.is_repairable());
     drift.0.extend(repairable.map(|it| Finding::from(&it)));
 
-    health.hosts = unchecked.into_iter().map(|(host, reason)| (host, Err(reason))).collect();
+    health.hosts =
+        unchecked.into_iter().map(|(host, reason)| (host.to_string(), Err(reason))).collect();
     // The refresh of etcd reports each alarm together with its repair.
     (health.alarms, health.exhausted) = (Vec::new(), None);
     let causes = diagnose(&[Layer { health: &health, lacks_api: false }]).causes;
@@ -241,7 +243,7 @@ mod tests {
 
     #[test]
     fn plans_no_repair_of_host_without_its_disk() {
-        let unchecked = [("a".to_owned(), "its disk is not mounted".into())].into();
+        let unchecked = [("a".into(), "its disk is not mounted".into())].into();
         let refreshed = Refreshed { unchecked, ..Refreshed::default() };
         let (drift, titles) = reported(refreshed, &[("a", Fault::RestartLoop)]);
         assert!(

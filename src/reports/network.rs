@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use planner::name::Name;
 use tfplugin::diagnostics::Diagnostic;
 
-use crate::actions::{OwnedResource, former_key};
+use crate::actions::OwnedResource;
 use crate::engine::preflight::{NetworkErrors, NetworkNeeds};
-use crate::engine::{Fleet, Stopped};
+use crate::engine::{Fleet, FleetKey, Stopped};
 
 /// Tests the connections from and to the hosts that are `added` or replaced. For an existing resource, problems are only a warning,
 /// because the apply may be needed to repair it.
@@ -17,11 +17,11 @@ use crate::engine::{Fleet, Stopped};
 pub(crate) async fn check_network<HostLayout>(
     fleet: &mut Fleet,
     needs: &NetworkNeeds,
-    (own, layouts): (&OwnedResource, &BTreeMap<String, HostLayout>),
-    added: &BTreeSet<String>,
+    (own, layouts): (&OwnedResource, &BTreeMap<FleetKey, HostLayout>),
+    added: &BTreeSet<FleetKey>,
 ) -> Result<Option<Diagnostic>, Stopped> {
-    let has_former = |it: Name| layouts.contains_key(&former_key(&it));
-    let moved = layouts.keys().filter(|it| it.parse().is_ok_and(has_former));
+    let has_former = |name: &Name| layouts.contains_key(&FleetKey::former(name));
+    let moved = layouts.keys().filter(|key| key.as_current().is_some_and(has_former));
     let new = added.iter().chain(moved).cloned().collect();
     let errors = fleet.check_network(needs, &new).await;
     let is_new = own.claim.id.is_none();

@@ -11,11 +11,10 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 
 use super::network::warning;
-use crate::actions::is_former;
 use crate::actions::node_pool::network::{self, ActiveFirewall};
 use crate::actions::node_pool::{HostObservation, RunConfig};
 use crate::engine::preflight::NetworkErrors;
-use crate::engine::{Fleet, Stopped};
+use crate::engine::{Fleet, FleetKey, Stopped, current_hosts};
 
 /// Checks the network of the hosts that are about to become nodes, and returns warnings about blocked kubelet ports and active firewalls.
 ///
@@ -24,8 +23,8 @@ use crate::engine::{Fleet, Stopped};
 pub(crate) async fn check_network(
     fleet: &mut Fleet,
     config: &RunConfig,
-    layouts: &BTreeMap<String, HostSettings>,
-    added: &BTreeSet<String>,
+    layouts: &BTreeMap<FleetKey, HostSettings>,
+    added: &BTreeSet<FleetKey>,
 ) -> Result<Diagnostics, Stopped> {
     let problems = network::check(fleet, config, layouts, added).await;
     match problems.blocked {
@@ -49,9 +48,9 @@ pub(crate) fn firewall_warning(firewall: &ActiveFirewall) -> Diagnostic {
 /// Returns a warning if nodes have a containerd version that its project does not recommend for this kubelet version.
 pub(crate) fn warn_of_unsupported_runtime(
     kubernetes: Version,
-    hosts: &BTreeMap<String, HostObservation>,
+    hosts: &BTreeMap<FleetKey, HostObservation>,
 ) -> Option<Diagnostic> {
-    let nodes = hosts.iter().filter(|it| !is_former(it.0));
+    let nodes = current_hosts(hosts);
     let versions =
         nodes.filter_map(|(key, it)| Some((key.as_str(), it.unchecked_containerd_version()?)));
     unsupported_runtime(kubernetes, versions)

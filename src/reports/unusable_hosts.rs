@@ -6,20 +6,19 @@ use host::HostError;
 use planner::health::{CommonCause, Unusable};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 
-use crate::actions::shown_key;
 use crate::engine::stated_causes;
 
-/// The failures of hosts, by fleet key.
+/// The failures of hosts, by the words that a message uses for the host.
 pub(crate) type UnusableHosts = BTreeMap<String, Unusable>;
 
 /// Returns one warning for each distinct cause. `title` gets the names of the hosts, separated by commas.
 pub(crate) fn warnings<'a>(
-    failures: impl IntoIterator<Item = (&'a String, &'a Unusable)>,
+    failures: impl IntoIterator<Item = (impl ToString, &'a Unusable)>,
     title: impl Fn(&str) -> String,
 ) -> impl Iterator<Item = Diagnostic> {
     let warning =
         move |it: CommonCause| Diagnostic::warning(title(&it.names()), format!("{}.", it.reason));
-    group(failures).into_iter().map(warning)
+    CommonCause::group(failures).into_iter().map(warning)
 }
 
 /// Returns the warnings for the hosts without which a run has finished. `object` names the resource, as in `etcd cluster "prod"`.
@@ -33,14 +32,11 @@ pub(crate) fn with_causes(
     stated: Option<&HostError>,
     failures: &UnusableHosts,
 ) -> Diagnostic {
-    let (stated, mut causes) = (stated.map(stated_causes).unwrap_or_default(), group(failures));
+    let (stated, mut causes) =
+        (stated.map(stated_causes).unwrap_or_default(), CommonCause::group(failures));
     causes.retain(|it| !stated.contains(&it.reason.cause));
     let paragraph = |it: &CommonCause| format!("{} cannot be used: {}.", it.names(), it.reason);
     causes.iter().fold(error, |error, it| error.hint(&paragraph(it)))
-}
-
-fn group<'a>(failures: impl IntoIterator<Item = (&'a String, &'a Unusable)>) -> Vec<CommonCause> {
-    CommonCause::group(failures.into_iter().map(|(key, it)| (shown_key(key), it)))
 }
 
 #[cfg(test)]
@@ -49,8 +45,7 @@ mod tests {
 
     #[test]
     fn appends_each_missing_cause_once() {
-        let failures =
-            [("a", "no key"), ("b", "no route"), ("c", "no key"), ("former/d", "no sudo")];
+        let failures = [("a", "no key"), ("b", "no route"), ("c", "no key"), ("d", "no sudo")];
         let failures = failures.map(|(key, cause)| (key.to_owned(), cause.into())).into();
         let stated =
             HostError::Unreachable { host: "b".parse().unwrap(), source: "no route".into() };
@@ -58,7 +53,7 @@ mod tests {
             with_causes(Diagnostic::error("Failed", "b: no route"), Some(&stated), &failures);
         assert_eq!(
             error.detail(),
-            "b: no route\n\na, c cannot be used: no key.\n\nthe previous host of d cannot be used: no sudo."
+            "b: no route\n\na, c cannot be used: no key.\n\nd cannot be used: no sudo."
         );
     }
 }

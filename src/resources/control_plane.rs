@@ -47,6 +47,7 @@ use tfplugin::path::Path;
 use self::model::ControlPlaneModel;
 use self::postponement::Remaining;
 use crate::actions::control_plane::{HostObservation, ca_statuses, key_rotation};
+use crate::engine::FleetKey;
 use crate::lifecycle::host_resource::CommonPrivate;
 use crate::lifecycle::unfinished_hosts::UnfinishedHosts;
 use crate::provider::host_key_pins::Locations;
@@ -143,7 +144,7 @@ fn other_ca(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Option<Di
 
 fn remember(
     private: &mut PrivateState,
-    observations: &BTreeMap<String, HostObservation>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
     locations: &Locations,
 ) {
     private.key_rotation = key_rotation(observations).or(private.key_rotation);
@@ -160,11 +161,11 @@ fn remember(
             let (version, uses_proxy) = (version.to_string(), observation.uses_proxy());
             let minors = Some(observation.minors());
             let last = Last { version, is_current, etcd_servers, uses_proxy, minors };
-            private.last.insert(key.clone(), last);
+            private.last.insert(key.to_string(), last);
         }
         match observation.unmanaged() {
-            Some(found) => drop(private.unmanaged.insert(key.clone(), found.clone())),
-            None => drop(private.unmanaged.remove(key)),
+            Some(found) => drop(private.unmanaged.insert(key.to_string(), found.clone())),
+            None => drop(private.unmanaged.remove(key.as_str())),
         }
     }
     recovery::remember_keys(private, observations);

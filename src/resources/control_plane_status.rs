@@ -120,7 +120,7 @@ impl DataSource for ControlPlaneStatus {
 fn unobserved(control_plane: &Value<ControlPlaneAccessModel>) -> Report {
     let hosts = control_plane.known().and_then(|it| it.hosts.known());
     let keys = hosts.into_iter().flat_map(BTreeMap::keys);
-    let nodes = keys.map(|key| (key.clone(), NodeReport::default())).collect();
+    let nodes = keys.map(|key| (key.into(), NodeReport::default())).collect();
     Report { nodes, ..Report::default() }
 }
 
@@ -130,7 +130,7 @@ fn update_state(model: &mut ControlPlaneStatusModel, report: Report) {
     model.ready = Value::Known(is_ready);
     model.controller_manager_leader = controller_manager.into();
     model.scheduler_leader = scheduler.into();
-    let nodes = nodes.into_iter().map(|(key, it)| (key, node(it)));
+    let nodes = nodes.into_iter().map(|(key, it)| (key.to_string(), node(it)));
     model.nodes = Value::Known(nodes.collect());
 }
 

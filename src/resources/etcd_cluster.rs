@@ -38,6 +38,7 @@ use self::membership::Listed;
 use self::model::{EtcdClusterModel, keys, members};
 pub(super) use self::restore::consumer_fleet;
 use crate::actions::etcd::{Access, HostLayout, HostObservation, RunConfig, ca_statuses};
+use crate::engine::FleetKey;
 use crate::lifecycle::host_resource::CommonPrivate;
 use crate::lifecycle::unfinished_hosts::UnfinishedHosts;
 use crate::provider::host_key_pins::Locations;
@@ -112,11 +113,12 @@ fn access(
     state: &EtcdClusterModel,
     private: &PrivateState,
     run_config: &RunConfig,
-    layouts: &BTreeMap<String, HostLayout>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
 ) -> Access {
     let port = run_config.desired.ports.client;
-    let client = |(key, layout): (&String, &HostLayout)| {
-        let address = private.last.get(key).map_or(layout.placement.address, |it| it.address);
+    let client = |(key, layout): (&FleetKey, &HostLayout)| {
+        let address =
+            private.last.get(key.as_str()).map_or(layout.placement.address, |it| it.address);
         (key.clone(), SocketAddr::new(address, port))
     };
     Access {
@@ -130,7 +132,7 @@ fn access(
 pub(crate) fn remember(
     private: &mut PrivateState,
     state: &EtcdClusterModel,
-    (observations, locations): (&BTreeMap<String, HostObservation>, &Locations),
+    (observations, locations): (&BTreeMap<FleetKey, HostObservation>, &Locations),
     (cluster, damaged): (Option<&Cluster>, &BTreeSet<String>),
 ) {
     if let Some(cluster) = cluster {
@@ -163,7 +165,7 @@ pub(crate) fn remember(
                 is_current,
                 memory: observation.memory(),
             };
-            private.last.insert(key.clone(), last);
+            private.last.insert(key.to_string(), last);
         }
     }
 }

@@ -177,9 +177,9 @@ fn fleet(model: &EtcdSnapshotsModel, client: &Client) -> Result<(String, Fleet),
     let Some(host) = known(&model.host, &at, "host")? else {
         return Ok((String::new(), Fleet::new(Arc::clone(&client.hosts), BTreeMap::new(), "none")));
     };
-    let key = "host".to_owned();
-    let transport = target(host, &key, &Path::root("host"), client, None)?;
-    let targets = BTreeMap::from([(key, transport)]);
+    let key = "host";
+    let transport = target(host, key, &Path::root("host"), client, None)?;
+    let targets = BTreeMap::from([(key.into(), transport)]);
     Ok((String::new(), Fleet::new(Arc::clone(&client.hosts), targets, "none")))
 }
 

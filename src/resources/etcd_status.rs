@@ -120,7 +120,7 @@ impl DataSource for EtcdStatus {
 fn unobserved(cluster: &Value<EtcdAccessModel>) -> Report {
     let hosts = cluster.known().and_then(|it| it.hosts.known());
     let keys = hosts.into_iter().flat_map(BTreeMap::keys);
-    let members = keys.map(|key| (key.clone(), MemberReport::default())).collect();
+    let members = keys.map(|key| (key.into(), MemberReport::default())).collect();
     Report { members, ..Report::default() }
 }
 
@@ -131,7 +131,7 @@ fn update_state(model: &mut EtcdStatusModel, report: Report) {
     model.leader = leader.into();
     model.revision = revision.into();
     model.alarms = Value::Known(alarms);
-    let members = members.into_iter().map(|(key, it)| (key, member(it)));
+    let members = members.into_iter().map(|(key, it)| (key.to_string(), member(it)));
     model.members = Value::Known(members.collect());
 }
 

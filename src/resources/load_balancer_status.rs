@@ -137,7 +137,7 @@ pub(crate) fn open(
             .host
             .known()
             .ok_or_else(|| invalid("hosts", "An entry of `hosts` has no `host`."))?;
-        targets.insert(key.clone(), target(transport, key, &at, client, None)?);
+        targets.insert(key.into(), target(transport, key, &at, client, None)?);
     }
     let fleet = Fleet::new(Arc::clone(&client.hosts), targets, &format!("{KIND}-{name}"));
     Ok((name, id, fleet))
@@ -147,7 +147,7 @@ fn update_state(model: &mut LoadBalancerStatusModel, report: Report) {
     model.virtual_ip_holder = report.holder.into();
     let nodes = report.nodes.into_iter().map(|(key, it)| {
         let (reachable, serving) = (it.is_reachable.into(), it.serves.into());
-        (key, BalancerNodeStatusModel { reachable, serving })
+        (key.to_string(), BalancerNodeStatusModel { reachable, serving })
     });
     model.nodes = Value::Known(nodes.collect());
     let backends = report.backends.into_iter().map(|(key, backend)| {

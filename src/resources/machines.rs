@@ -140,7 +140,7 @@ impl Opened {
                 .zip(&targets)
                 .filter(|(machine, _)| machine.is_cluster_host == is_cluster_host);
             let group =
-                group.map(|(machine, target)| (machine.name.clone(), target.clone())).collect();
+                group.map(|(machine, target)| ((&machine.name).into(), target.clone())).collect();
             cluster.add_machines(&Fleet::new(Arc::clone(&client.hosts), group, ""));
         }
         let with_key =

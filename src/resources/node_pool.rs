@@ -34,7 +34,7 @@ use crate::actions::node_pool::{HostObservation, KIND, Pool, RunConfig};
 use crate::attributes::hosts::{HostConfig, check_connections, cluster_address};
 use crate::attributes::programs::warn_of_unverified_download;
 use crate::engine::preflight::Needs;
-use crate::engine::{ApprovedChanges, End, Fleet, Stopped, converge, plan_lines};
+use crate::engine::{ApprovedChanges, End, Fleet, FleetKey, Stopped, converge, plan_lines};
 use crate::lifecycle::fleet::{HostSet, RunInputs};
 use crate::lifecycle::host_resource::CommonPrivate;
 use crate::lifecycle::host_resource::forecast::expected_failure;
@@ -281,7 +281,7 @@ impl HostResource for NodePool {
         let Job { run_config, layouts, destroyed, awaited, run, extra: checks_versions, .. } = job;
         let (version, has_release) =
             (run_config.desired.version, run_config.settings.runtime.version.is_some());
-        let needs = async |key: String, _| {
+        let needs = async |key: FleetKey, _| {
             let tools = if has_release && awaited.contains(&key) { TOOLS_DISK_BYTES } else { 0 };
             Ok(Needs {
                 root: true,

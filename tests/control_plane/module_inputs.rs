@@ -88,7 +88,10 @@ fn directory(engine: Engine) -> Directory {
 fn unknown(name: &str, value: &Value, depth: usize) -> String {
     let depth = match name {
         // These values decide which resources exist.
-        "load_balancer_nodes" | "dns_zone" | "control_plane_as_nodes" => return value.to_string(),
+        "load_balancer_nodes"
+        | "dns_zone"
+        | "control_plane_as_nodes"
+        | "prepare_machine_destroy" => return value.to_string(),
         "nodes" | "node_pools" | "backup" | "maintenance" => depth.max(1),
         _ => depth,
     };
@@ -99,9 +102,9 @@ fn plans_with_hidden_inputs(engine: Engine, depths: &[usize]) {
     let on = directory(engine);
     for &depth in depths {
         configure(&on, |_, it| hcl(it, depth, &|it| format!("sensitive({it})")), "");
-        on.plan().prints("12 to add").never_prints("sesame");
+        on.plan().prints("13 to add").never_prints("sesame");
         configure(&on, |name, it| unknown(name, it, depth), "");
-        on.plan().prints("12 to add").never_prints("sesame");
+        on.plan().prints("13 to add").never_prints("sesame");
     }
 }
 

@@ -24,15 +24,15 @@ use planner::pki::CertificateSpec;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Map, json};
 use tempfile::TempDir;
+use terraform_provider_ha::actions::OwnedResource;
 use terraform_provider_ha::actions::control_plane::{
     ADMINISTRATORS, Access, ControlPlane, HostLayout, HostObservation, KIND, Report, RunConfig,
     drift, issue, observe_all, status,
 };
 use terraform_provider_ha::actions::etcd::{self, EtcdCluster};
 use terraform_provider_ha::actions::programs::{By, ChecksumFiles, Programs};
-use terraform_provider_ha::actions::{OwnedResource, former_key};
 use terraform_provider_ha::engine::{
-    ApprovedChanges, Backoff, Converged, Fleet, Run, chain, converge,
+    ApprovedChanges, Backoff, Converged, Fleet, FleetKey, Run, chain, converge,
 };
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -183,9 +183,9 @@ impl Local {
             placement,
             root.to_str().unwrap(),
         );
-        let layouts = BTreeMap::from([("etcd".to_owned(), layout.unwrap())]);
+        let layouts = BTreeMap::from([("etcd".into(), layout.unwrap())]);
         let mut fleet = self.etcd_fleet();
-        let boots = BTreeSet::from(["etcd".to_owned()]);
+        let boots = BTreeSet::from(["etcd".into()]);
         fleet.lock(&boots, Instant::now() + Duration::from_secs(30)).await.unwrap();
         let mut world = EtcdCluster::new(&mut fleet, run_config, layouts, false);
         let done = converge(&mut world, &run(false)).await;
@@ -194,12 +194,12 @@ impl Local {
         fleet.release().await;
         let client = std::net::SocketAddr::new(placement.address, 2379);
         self.etcd.ca = ca;
-        self.etcd.members = BTreeMap::from([("etcd".to_owned(), client)]);
+        self.etcd.members = BTreeMap::from([("etcd".into(), client)]);
         self.spec.etcd.endpoints = vec![format!("https://{client}").parse().unwrap()];
     }
 
     fn etcd_fleet(&self) -> Fleet {
-        let targets = BTreeMap::from([("etcd".to_owned(), self.target("etcd"))]);
+        let targets = BTreeMap::from([("etcd".into(), self.target("etcd"))]);
         Fleet::new(Arc::clone(&self.hosts), targets, "etcd_cluster-prod")
     }
 
@@ -235,12 +235,13 @@ impl Local {
     fn layouts(
         &self,
         run_config: &RunConfig,
-    ) -> (BTreeMap<String, HostLayout>, BTreeMap<String, Target>) {
+    ) -> (BTreeMap<FleetKey, HostLayout>, BTreeMap<FleetKey, Target>) {
         let (mut layouts, mut targets) = (BTreeMap::new(), BTreeMap::new());
-        let wanted = run_config.desired.nodes.keys().map(|it| (it.to_string(), it.to_string()));
+        let wanted =
+            run_config.desired.nodes.keys().map(|it| (FleetKey::current(it), it.to_string()));
         let is_former = |it: &&String| !run_config.desired.nodes.contains_key(&it.parse().unwrap());
         let former = self.prior.iter().filter(is_former);
-        let former = former.map(|it| (former_key(&it.parse().unwrap()), it.clone()));
+        let former = former.map(|it| (FleetKey::former(&it.parse().unwrap()), it.clone()));
         for (key, node) in wanted.chain(former) {
             let root = self.root(&node);
             let layout = HostLayout::new(
@@ -256,7 +257,7 @@ impl Local {
         (layouts, targets)
     }
 
-    fn fleet(&self, targets: BTreeMap<String, Target>) -> Fleet {
+    fn fleet(&self, targets: BTreeMap<FleetKey, Target>) -> Fleet {
         Fleet::new(Arc::clone(&self.hosts), targets, "control_plane-prod")
     }
 
@@ -294,7 +295,7 @@ impl Local {
 
     async fn observations(
         &self,
-    ) -> (RunConfig, BTreeMap<String, HostLayout>, BTreeMap<String, HostObservation>) {
+    ) -> (RunConfig, BTreeMap<FleetKey, HostLayout>, BTreeMap<FleetKey, HostObservation>) {
         let run_config = self.run_config();
         let (layouts, targets) = self.layouts(&run_config);
         let (observations, unreachable) =

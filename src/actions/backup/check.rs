@@ -4,6 +4,7 @@ use formats::backup::Settings;
 use host::messages::FactsRequest;
 use host::{Host, HostError};
 use planner::health::{Health, Problem};
+use planner::name::Name;
 use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
@@ -26,10 +27,10 @@ pub(in crate::actions) async fn check(fleet: &Fleet, title: &str, by: Instant) -
     health
 }
 
-async fn check_host(key: &str, host: &Host, title: &str) -> Result<Vec<Problem>, HostError> {
+async fn check_host(key: &Name, host: &Host, title: &str) -> Result<Vec<Problem>, HostError> {
     let unit = unit(title);
     let request = FactsRequest { units: vec![unit.clone()], ..FactsRequest::default() };
-    let services = Services::read(key, host, request).await?;
+    let services = Services::read(key.as_str(), host, request).await?;
     let store = async {
         let settings = Settings::parse(&host.read(&settings_path(title), 0).await?.content).ok();
         match settings.and_then(|(it, _)| it.store?.bucket.first_hop()) {
@@ -39,6 +40,6 @@ async fn check_host(key: &str, host: &Host, title: &str) -> Result<Vec<Problem>,
     };
     let (Checked { mut problems, .. }, store) =
         tokio::try_join!(services.check_process(&unit), store)?;
-    problems.extend(store.map(|it| Problem::new(key, &unit, it)));
+    problems.extend(store.map(|it| Problem::new(key.as_str(), &unit, it)));
     Ok(problems)
 }

@@ -7,7 +7,7 @@ use host::messages::{self, Backup};
 use planner::health::Unusable;
 
 use crate::actions::unreachable;
-use crate::engine::{Fleet, causes};
+use crate::engine::{Fleet, FleetKey, by_spelling, causes};
 
 /// The snapshots on the hosts of a fleet, or in an object store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct Stored {
     /// The error of each host that did not answer, or of the store if it could not be read.
     pub unreachable: BTreeMap<String, Unusable>,
     /// Key of the host through which the store was read.
-    pub through: Option<String>,
+    pub through: Option<FleetKey>,
     /// Hosts with snapshots that still wait for upload, each with the reason.
     pub waits: BTreeMap<String, String>,
 }
@@ -77,12 +77,12 @@ fn order_by_revision(snapshots: &mut [(String, Manifest)]) {
 pub async fn stored(fleet: &Fleet, directory: &str, of: Selection<'_>) -> Stored {
     let of = (of.cluster, of.resource, of.backup);
     let answers = fleet.observe(async |_, host| host.backups(directory, of).await).await;
-    let mut found = Stored { unreachable: unreachable(&answers), ..Stored::default() };
+    let mut found = Stored { unreachable: by_spelling(unreachable(&answers)), ..Stored::default() };
     for (key, answer) in answers {
         let Ok(answer) = answer else { continue };
-        found.add(&key, answer.backups);
+        found.add(key.as_str(), answer.backups);
         if !answer.waits.is_empty() {
-            found.waits.insert(key, answer.waits);
+            found.waits.insert(key.to_string(), answer.waits);
         }
     }
     found

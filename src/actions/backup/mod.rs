@@ -26,8 +26,8 @@ pub use self::listing::{Stored, stored, stored_in};
 pub use self::observation::HostObservation;
 pub use self::upgrade::backups_of;
 pub(super) use self::upgrade::take_before_upgrade;
-use crate::actions::{former_key, is_former, seen, split_answers};
-use crate::engine::{Fleet, World};
+use crate::actions::{seen, split_answers};
+use crate::engine::{Fleet, FleetKey, World};
 
 /// Kind of this resource in host records.
 pub const KIND: &str = "etcd_backup";
@@ -38,10 +38,10 @@ pub struct Backups<'a> {
     fleet: &'a mut Fleet,
     run_config: RunConfig,
     /// Layout of each host, by its key in the fleet.
-    layouts: BTreeMap<String, HostLayout>,
+    layouts: BTreeMap<FleetKey, HostLayout>,
     /// Set if the backup is being destroyed.
     leaves: Option<Leave>,
-    observations: BTreeMap<String, HostObservation>,
+    observations: BTreeMap<FleetKey, HostObservation>,
     /// True once this run has taken the requested snapshot.
     is_taken: bool,
     /// True once a restore drill has passed in this run.
@@ -53,7 +53,7 @@ impl<'a> Backups<'a> {
     pub fn new(
         fleet: &'a mut Fleet,
         run_config: RunConfig,
-        layouts: BTreeMap<String, HostLayout>,
+        layouts: BTreeMap<FleetKey, HostLayout>,
         leaves: Option<Leave>,
     ) -> Self {
         let observations = BTreeMap::new();
@@ -69,7 +69,7 @@ impl<'a> Backups<'a> {
     }
 
     /// Returns the latest observation of each host that answered, by its key in the fleet.
-    pub fn observations(&self) -> &BTreeMap<String, HostObservation> {
+    pub fn observations(&self) -> &BTreeMap<FleetKey, HostObservation> {
         &self.observations
     }
 
@@ -95,10 +95,10 @@ impl<'a> Backups<'a> {
     }
 
     fn assemble(&self) -> Observed {
-        let facts = |key: &str| self.observations.get(key).map(|it| it.facts.clone());
+        let facts = |key: &FleetKey| self.observations.get(key).map(|it| it.facts.clone());
         let (mut hosts, mut former) = (BTreeMap::<Name, _>::new(), BTreeMap::new());
         for (key, layout) in &self.layouts {
-            let map = if is_former(key) { &mut former } else { &mut hosts };
+            let map = if key.is_former() { &mut former } else { &mut hosts };
             map.insert(layout.key.clone(), facts(key));
         }
         let needs_snapshot = self.run_config.needs_snapshot && !self.is_taken;
@@ -113,10 +113,10 @@ impl<'a> Backups<'a> {
     }
 
     /// Returns the fleet keys of these hosts. Uses the key of the former host if `is_former` is set or the host has no current entry.
-    fn keys(&self, hosts: &[Name], is_former: bool) -> BTreeSet<String> {
+    fn keys(&self, hosts: &[Name], is_former: bool) -> BTreeSet<FleetKey> {
         let key = |it: &Name| {
-            let own = it.to_string();
-            if is_former || !self.layouts.contains_key(&own) { former_key(it) } else { own }
+            let own = FleetKey::current(it);
+            if is_former || !self.layouts.contains_key(&own) { FleetKey::former(it) } else { own }
         };
         hosts.iter().map(key).collect()
     }
@@ -144,9 +144,9 @@ impl World for Backups<'_> {
 /// Observes every host without locking it, for a read. Returns the observations, and the error of each host that did not answer.
 pub async fn observe_all(
     fleet: &Fleet,
-    layouts: &BTreeMap<String, HostLayout>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
     run_config: &RunConfig,
-) -> (BTreeMap<String, HostObservation>, BTreeMap<String, Unusable>) {
+) -> (BTreeMap<FleetKey, HostObservation>, BTreeMap<FleetKey, Unusable>) {
     let answers = fleet
         .observe(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
     split_answers(answers.await)

@@ -10,8 +10,8 @@ use planner::name::Name;
 use super::layout::{KEYS_MODE, SETTINGS};
 use super::listing::message;
 use super::{Backups, HostObservation, RunConfig, metrics};
-use crate::actions::{former_key, record_name, remove_own_files, remove_service, write_record};
-use crate::engine::most_severe;
+use crate::actions::{record_name, remove_own_files, remove_service, write_record};
+use crate::engine::{FleetKey, most_severe};
 
 impl Backups<'_> {
     pub(super) async fn perform_step(&mut self, step: &Step) -> Result<(), HostError> {
@@ -28,10 +28,11 @@ impl Backups<'_> {
                 self.clean(&keys, false).await
             }
             Step::Destroy { hosts, purges } => {
-                let keys = hosts.iter().flat_map(|it| [it.to_string(), former_key(it)]);
+                let keys =
+                    hosts.iter().flat_map(|it| [FleetKey::current(it), FleetKey::former(it)]);
                 // Leave hosts alone that this backup does not own.
                 let is_ours =
-                    |it: &String| self.observations.get(it).is_some_and(HostObservation::is_ours);
+                    |it: &FleetKey| self.observations.get(it).is_some_and(HostObservation::is_ours);
                 let keys = keys.filter(is_ours).collect();
                 self.clean(&keys, *purges).await
             }
@@ -56,7 +57,7 @@ impl Backups<'_> {
     async fn write(&mut self, hosts: &[Name]) -> Result<(), HostError> {
         let keys = self.keys(hosts, false);
         let (observations, run_config) = (&self.observations, &self.run_config);
-        let written = async |key: String, host: Locked| {
+        let written = async |key: FleetKey, host: Locked| {
             let Some(observation) = observations.get(&key) else { return Ok(()) };
             // An installed agent of another version may be running. It is replaced when its service restarts.
             let installation = &observation.installation;
@@ -78,7 +79,7 @@ impl Backups<'_> {
         let taken = self.fleet.some(&self.keys(std::slice::from_ref(host), false), taken).await;
         for (key, text) in most_severe(taken)? {
             let text = String::from_utf8_lossy(&text).into_owned();
-            tracing::info!(host = key, manifest = text, "stored a verified snapshot");
+            tracing::info!(host = %key, manifest = text, "stored a verified snapshot");
         }
         self.is_taken = true;
         self.is_drilled |= drill;
@@ -89,7 +90,7 @@ impl Backups<'_> {
     async fn start(&mut self, hosts: &[Name]) -> Result<(), HostError> {
         let keys = self.keys(hosts, false);
         let observations = &self.observations;
-        let started = async |key: String, host: Locked| match observations.get(&key) {
+        let started = async |key: FleetKey, host: Locked| match observations.get(&key) {
             Some(observation) => observation.installation.start(&host).await,
             None => Ok(()),
         };
@@ -97,7 +98,7 @@ impl Backups<'_> {
     }
 
     /// Removes the backup from these hosts. The host record is removed last, so that a later run still knows who owns any leftovers.
-    async fn clean(&mut self, keys: &BTreeSet<String>, purges: bool) -> Result<(), HostError> {
+    async fn clean(&mut self, keys: &BTreeSet<FleetKey>, purges: bool) -> Result<(), HostError> {
         let run_config = &self.run_config;
         // Stop the service on all hosts first, so that none adds snapshots while they are being deleted.
         let ended = async |_, host: Locked| remove_service(&host, &run_config.unit()).await;

@@ -8,7 +8,7 @@ use host::messages::BackUpRequest;
 
 use super::RunConfig;
 use super::layout::{SETTINGS, settings_path};
-use crate::engine::{Fleet, chain, most_severe};
+use crate::engine::{Fleet, FleetKey, chain, most_severe};
 
 /// Returns the backups of a cluster by their names from [`RunConfig::called`], each with the keys of the hosts that have it.
 ///
@@ -17,7 +17,7 @@ use crate::engine::{Fleet, chain, most_severe};
 pub async fn backups_of(
     fleet: &Fleet,
     cluster: &str,
-) -> Result<BTreeMap<String, Vec<String>>, HostError> {
+) -> Result<BTreeMap<String, Vec<FleetKey>>, HostError> {
     let answers = fleet.observe(async |_, host| host.names(SETTINGS).await).await;
     if answers.values().all(Result::is_err) {
         return most_severe(answers).map(|_| BTreeMap::new());
@@ -50,7 +50,7 @@ pub(in crate::actions) async fn take_before_upgrade(
 async fn take(
     fleet: &mut Fleet,
     title: &str,
-    hosts: Vec<String>,
+    hosts: Vec<FleetKey>,
     upgrade: &Upgrade,
 ) -> Result<(), HostError> {
     let request = BackUpRequest {

@@ -25,7 +25,7 @@ use time::OffsetDateTime;
 pub(super) use self::phases::Clients;
 pub use self::phases::{Holders, Rotates, approve_removal, converge_with_rotation, repair_cas};
 pub(super) use self::rotation_file::{ROTATION_FILE, RotationFile};
-use crate::engine::{Fleet, most_severe};
+use crate::engine::{Fleet, FleetKey, most_severe};
 
 /// Name of the restart mark file in the certificate directory. A change of its content restarts the services.
 pub(super) const MARK: &str = "ca-rotation.mark";
@@ -85,7 +85,7 @@ impl Rotation {
 }
 
 /// Rotation state of each host that answered, by its key in the fleet.
-pub(super) type Seen<'a> = BTreeMap<&'a String, &'a Rotation>;
+pub(super) type Seen<'a> = BTreeMap<&'a FleetKey, &'a Rotation>;
 
 /// The CAs on one host.
 pub(super) struct HostCas<'a> {

@@ -14,7 +14,7 @@ use tokio::select;
 use tokio::time::timeout_at;
 
 use super::{CaSet, HostCas, Rotation, RotationFile, Seen, now, statuses};
-use crate::engine::{ApprovedChanges, Converged, Fleet, Run, Stopped, World, converge};
+use crate::engine::{ApprovedChanges, Converged, Fleet, FleetKey, Run, Stopped, World, converge};
 
 /// A [`World`] whose resource has CAs that can be rotated.
 pub trait Rotates: World {
@@ -41,7 +41,7 @@ pub struct Holders<'a> {
     pub(in crate::actions) set: CaSet<'a>,
     pub(in crate::actions) fleet: &'a mut Fleet,
     /// The CAs on each host, by its key in the fleet.
-    pub(in crate::actions) hosts: BTreeMap<&'a String, HostCas<'a>>,
+    pub(in crate::actions) hosts: BTreeMap<&'a FleetKey, HostCas<'a>>,
     /// A configured host that did not answer, if there is one.
     pub(in crate::actions) unreachable: Option<String>,
     /// The certificates that the main CA signs.

@@ -15,7 +15,7 @@ use planner::pki::rotation::issuers;
 use super::layout::ca;
 use crate::actions::Issued;
 use crate::actions::signing::Issuer;
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 
 /// The user name and group with which the provider authenticates to the API.
 pub(super) const PROVIDER: (&str, &str) = ("terraform-provider-ha", ADMINISTRATORS);
@@ -28,7 +28,7 @@ pub struct Access {
     /// The CA certificates of the API, in PEM.
     pub ca: String,
     /// The address of each API server, by node name.
-    pub nodes: BTreeMap<String, SocketAddr>,
+    pub nodes: BTreeMap<FleetKey, SocketAddr>,
 }
 
 impl Access {

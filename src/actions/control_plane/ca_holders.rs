@@ -7,7 +7,7 @@ use planner::pki::transition::CaStatuses;
 
 use super::{ControlPlane, HostObservation, profiles};
 use crate::actions::ca_rotation::{self, Holders, HostCas, Rotates};
-use crate::actions::is_former;
+use crate::engine::FleetKey;
 
 impl Rotates for ControlPlane<'_> {
     async fn observe_cas(&mut self) {
@@ -23,12 +23,12 @@ impl Rotates for ControlPlane<'_> {
     fn holders(&mut self) -> Option<Holders<'_>> {
         self.credentials = None;
         let (observations, run_config) = (&self.observations, &self.run_config);
-        let is_unreachable = |key: &&String| !is_former(key) && !observations.contains_key(*key);
+        let is_unreachable = |key: &&FleetKey| !key.is_former() && !observations.contains_key(*key);
         let holders = Holders {
             set: run_config.cas(),
             fleet: self.fleet,
             hosts: host_cas(observations),
-            unreachable: self.layouts.keys().find(is_unreachable).cloned(),
+            unreachable: self.layouts.keys().find(is_unreachable).map(FleetKey::to_string),
             profiles: profiles(&run_config.desired, &run_config.certificates),
             clients: None,
         };
@@ -36,7 +36,9 @@ impl Rotates for ControlPlane<'_> {
     }
 }
 
-fn host_cas(observations: &BTreeMap<String, HostObservation>) -> BTreeMap<&String, HostCas<'_>> {
+fn host_cas(
+    observations: &BTreeMap<FleetKey, HostObservation>,
+) -> BTreeMap<&FleetKey, HostCas<'_>> {
     let holders = observations.iter().filter(|(_, it)| it.signs());
     holders
         .map(|(key, it)| {
@@ -48,14 +50,14 @@ fn host_cas(observations: &BTreeMap<String, HostObservation>) -> BTreeMap<&Strin
 }
 
 /// Returns the status of each CA. The result is empty if no node that answered holds the CAs.
-pub fn ca_statuses(observations: &BTreeMap<String, HostObservation>) -> CaStatuses {
+pub fn ca_statuses(observations: &BTreeMap<FleetKey, HostObservation>) -> CaStatuses {
     ca_rotation::statuses(host_cas(observations).values())
 }
 
 /// Returns the CA rotation state of the hosts that can sign and of the hosts in `keys`.
 pub(super) fn rotations<'a>(
-    observations: &'a BTreeMap<String, HostObservation>,
-    keys: &BTreeSet<String>,
+    observations: &'a BTreeMap<FleetKey, HostObservation>,
+    keys: &BTreeSet<FleetKey>,
 ) -> ca_rotation::Seen<'a> {
     observations
         .iter()

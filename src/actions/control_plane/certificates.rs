@@ -17,9 +17,8 @@ use super::observation::now;
 use super::recovery::put_ca;
 use super::{ControlPlane, HostLayout, HostObservation, RunConfig, profiles};
 use crate::actions::batch::{all_ok, put_all};
-use crate::actions::is_former;
 use crate::actions::signing::{request, subject};
-use crate::engine::most_severe;
+use crate::engine::{FleetKey, most_severe};
 
 /// Maximum number of steps per CA: enough to create the CA, its copies, keys and certificates, and to repeat some. More steps mean that
 /// the planner loops.
@@ -37,13 +36,13 @@ const ALL: [CaKind; 3] = [CaKind::Cluster, CaKind::FrontProxy, CaKind::Etcd];
 fn desired(
     run_config: &RunConfig,
     which: CaKind,
-    layouts: &BTreeMap<String, HostLayout>,
-    keys: &BTreeSet<String>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
+    keys: &BTreeSet<FleetKey>,
 ) -> Result<Desired, String> {
-    let spec = |(key, layout): (&String, &HostLayout)| {
+    let spec = |(key, layout): (&FleetKey, &HostLayout)| {
         let leaves = which.leaves(&run_config.desired, &run_config.certificates, layout.placement);
         let leaves = leaves.map_err(|it| it.to_string())?;
-        Ok((key.clone(), Spec { holds_ca: which != CaKind::Etcd, leaves }))
+        Ok((key.to_string(), Spec { holds_ca: which != CaKind::Etcd, leaves }))
     };
     let wanted = layouts.iter().filter(|(key, _)| keys.contains(*key));
     let mut hosts = wanted.map(spec).collect::<Result<BTreeMap<_, _>, String>>()?;
@@ -58,14 +57,14 @@ fn desired(
 fn observed(
     run_config: &RunConfig,
     which: CaKind,
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
-    keys: &BTreeSet<String>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
+    keys: &BTreeSet<FleetKey>,
 ) -> pki::Observed {
     // `etcd.ca_certificate` or a rotation says which CA is the right one, so an unreachable host cannot have a better one.
     let is_rotated = observations.values().any(|it| it.ca_rotation.is_recorded());
-    let seen = |key: &String| match observations.get(key) {
-        None if which == CaKind::Etcd || is_rotated && is_former(key) => None,
+    let seen = |key: &FleetKey| match observations.get(key) {
+        None if which == CaKind::Etcd || is_rotated && key.is_former() => None,
         None => Some(None),
         Some(observation) if observation.is_ours() || keys.contains(key) => {
             Some(observation.pki.get(&which).cloned())
@@ -73,7 +72,7 @@ fn observed(
         Some(_) => None,
     };
     let mut hosts: BTreeMap<_, _> =
-        layouts.keys().filter_map(|it| Some((it.clone(), seen(it)?))).collect();
+        layouts.keys().filter_map(|it| Some((it.to_string(), seen(it)?))).collect();
     if which == CaKind::Etcd {
         // The etcd hosts are contacted only when they have to sign, so assume that they have the configured CA.
         let ca = run_config.etcd_signer();
@@ -87,10 +86,10 @@ fn observed(
 /// Returns the findings about the keys and certificates of the configured nodes.
 pub(super) fn drift(
     run_config: &RunConfig,
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
 ) -> Vec<Finding> {
-    let ours = observations.iter().filter(|(key, it)| it.is_ours() && !is_former(key));
+    let ours = observations.iter().filter(|(key, it)| it.is_ours() && !key.is_former());
     let keys: BTreeSet<_> = ours.map(|(key, _)| key.clone()).collect();
     if keys.is_empty() {
         return Vec::new();
@@ -107,7 +106,7 @@ pub(super) fn drift(
             found.extend(pki::drift(&desired, &observed, title));
         }
     }
-    let is_torn = |key: &&String| observations.get(*key).is_some_and(|it| !it.copies.are_right());
+    let is_torn = |key: &&FleetKey| observations.get(*key).is_some_and(|it| !it.copies.are_right());
     let torn = keys.iter().filter(is_torn).filter_map(|it| layouts.get(it));
     found.extend(torn.map(|it| {
         Finding::on(&it.name, "a copy of a key or CA certificate is missing or was edited")
@@ -124,7 +123,7 @@ impl ControlPlane<'_> {
         self.run_config.cas().sync(self.fleet, &rotations(&self.observations, &keys)).await?;
         let is_new = self.run_config.recovery.is_none()
             && !self.observations.values().any(|it| it.facts.is_begun);
-        let from = keys.first().map_or("", String::as_str);
+        let from = keys.first().map_or("", FleetKey::as_str);
         let profiles = profiles(&self.run_config.desired, &self.run_config.certificates);
         // Unless a rotation file was written, the observation that led to this step is still accurate.
         let mut is_stale = self.observations.values().any(|it| it.ca_rotation.is_recorded());
@@ -157,7 +156,7 @@ impl ControlPlane<'_> {
 
     pub(super) async fn make_directories(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
     ) -> Result<(), HostError> {
         let layouts = &self.layouts;
         let made = self.fleet.some(keys, async |key, host| {
@@ -175,7 +174,7 @@ impl ControlPlane<'_> {
     }
 
     /// Runs the certificate planner until it is done with all CAs. They are independent, so one observation serves a step of each.
-    async fn advance(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    async fn advance(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         let called = self.run_config.called.clone();
         let refused = |reason: String| {
             let call = "issue certificates".to_owned();
@@ -227,7 +226,7 @@ impl ControlPlane<'_> {
                 let keys = hosts(leaves);
                 let made = self.fleet.some(&keys, async |key, host| {
                     let mut calls = Vec::new();
-                    for leaf in leaves.iter().filter(|it| it.host == key) {
+                    for leaf in leaves.iter().filter(|it| it.host == key.as_str()) {
                         calls.push(make_key(&host, &layouts[&key], &leaf.name));
                     }
                     all_ok(join_all(calls).await)
@@ -247,7 +246,7 @@ impl ControlPlane<'_> {
             Ok((part("key").await?.content.to_vec(), part("crt").await?.content.to_vec()))
         });
         let contents = read.await?.unwrap_or_default();
-        let to = to.iter().cloned().collect();
+        let to = to.iter().map(FleetKey::from).collect();
         let put = self.fleet.some(&to, async |key, host| {
             put_ca(&host, &layouts[&key], which, contents.clone()).await
         });
@@ -256,7 +255,7 @@ impl ControlPlane<'_> {
 
     /// Writes the certificate of the etcd CA to the hosts in `to`. Its private key stays on the etcd hosts.
     async fn trust(&mut self, to: &[String]) -> Result<(), HostError> {
-        let to = to.iter().cloned().collect();
+        let to = to.iter().map(FleetKey::from).collect();
         self.require_restart_for_other_ca(&to).await?;
         let (layouts, ca) = (&self.layouts, self.run_config.etcd.ca.clone().into_bytes());
         let put = self.fleet.some(&to, async |key, host| {
@@ -273,8 +272,7 @@ impl ControlPlane<'_> {
         by: &str,
         leaves: &[Leaf],
     ) -> Result<(), HostError> {
-        let involved =
-            hosts(leaves).into_iter().chain((which != CaKind::Etcd).then(|| by.to_owned()));
+        let involved = hosts(leaves).into_iter().chain((which != CaKind::Etcd).then(|| by.into()));
         self.fleet.check_clocks(&involved.collect(), &self.run_config.called).await?;
         let layouts = &self.layouts;
         let signer = match layouts.get(by).filter(|_| which != CaKind::Etcd) {
@@ -285,7 +283,7 @@ impl ControlPlane<'_> {
         let keys = hosts(leaves);
         let asked = self.fleet.some(&keys, async |key, host| {
             let mut calls = Vec::new();
-            for leaf in leaves.iter().filter(|it| it.host == key) {
+            for leaf in leaves.iter().filter(|it| it.host == key.as_str()) {
                 let Some(profile) = profile(leaf) else { continue };
                 calls.push(make_request(&host, &layouts[&key], leaf, profile, &signer));
             }
@@ -303,7 +301,7 @@ impl ControlPlane<'_> {
         let layouts = &self.layouts;
         let put = self.fleet.some(&keys, async |key, host| {
             let mut files = Vec::new();
-            for (leaf, pem) in made.iter().filter(|(leaf, _)| leaf.host == key) {
+            for (leaf, pem) in made.iter().filter(|(leaf, _)| leaf.host == key.as_str()) {
                 let path = layouts[&key].pki(&format!("{}.crt", leaf.name));
                 let content = pem.clone().into_bytes();
                 files.push(File { path, content, mode: 0o644, ..File::default() });
@@ -339,8 +337,8 @@ pub(super) async fn sign_all(
     all_ok(join_all(requests.iter().map(|it| host.sign(it.clone()))).await)
 }
 
-fn hosts(leaves: &[Leaf]) -> BTreeSet<String> {
-    leaves.iter().map(|it| it.host.clone()).collect()
+fn hosts(leaves: &[Leaf]) -> BTreeSet<FleetKey> {
+    leaves.iter().map(|leaf| FleetKey::from(&leaf.host)).collect()
 }
 
 /// Returns the system user that owns the private key of a leaf certificate.

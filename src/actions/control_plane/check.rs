@@ -22,7 +22,7 @@ use crate::actions::health::{
     Checked, Links, Services, check_hosts, expiries, locate, without_credentials,
 };
 use crate::actions::renewal;
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 
 /// The attributes of the control plane that the check needs.
 #[derive(Deserialize)]
@@ -80,10 +80,14 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
     let credentials = credentials.as_ref();
     let (nodes, mut health) =
         check_hosts(fleet, (KIND, access.name.as_str()), by, async |key, host, applied| {
-            let Some(server) = access.nodes.get(&key).copied() else { return Ok(None) };
-            let placement = Placement { address: server.ip(), is_local: fleet.is_local(&key) };
+            let Some(server) = access.nodes.get(key.as_str()).copied() else { return Ok(None) };
+            let placement = Placement {
+                address: server.ip(),
+                is_local: fleet.is_local(&FleetKey::current(&key)),
+            };
             let (name, silent) = (&access.name, fleet.silent_addresses());
-            let node = NodeCheck { key: &key, host: &host, name, applied, placement, silent };
+            let node =
+                NodeCheck { key: key.as_str(), host: &host, name, applied, placement, silent };
             Box::pin(node.run(server, credentials)).await.map(Some)
         })
         .await;
@@ -101,10 +105,10 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
     }
     locate(&mut health, &access.nodes);
     for (key, node) in nodes() {
-        health.topology.working.extend(node.serves.then(|| key.clone()));
+        health.topology.working.extend(node.serves.then(|| key.to_string()));
         health.topology.upstream.extend(node.etcd.targets());
         // A host always reaches itself, which says nothing about its network.
-        let own = access.nodes.get(key).map(SocketAddr::ip);
+        let own = access.nodes.get(key.as_str()).map(SocketAddr::ip);
         health.topology.reached.extend(node.etcd.answering().filter(|it| Some(*it) != own));
     }
     let serving = [&manager, &scheduler].map(|it| health.serving(&[&server, it]));
@@ -114,7 +118,9 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
         let is_reached = |member: &str| nodes().any(|(_, it)| it.etcd.reaches(member));
         // A member whose host refuses the connections of every node is down. The etcd health check reports that.
         let faults = node.etcd.faults(|member, is_refused| !is_refused || is_reached(member));
-        health.problems.extend(faults.into_iter().map(|it| Problem::new(key, &server, it)));
+        health
+            .problems
+            .extend(faults.into_iter().map(|it| Problem::new(key.as_str(), &server, it)));
         // This API server reaches fewer members than the others do, so it would fail earlier. Do not count it as redundancy.
         let is_weaker = !node.etcd.faults(|member, _| is_reached(member)).is_empty();
         reliable = reliable.saturating_sub(is_weaker.into());

@@ -17,7 +17,7 @@ use super::layout::{ca, dir};
 use crate::actions::ca_rotation::{ROTATION_FILE, RotationFile, read_text};
 use crate::actions::unreachable;
 use crate::actions::{Unrecorded, recorded};
-use crate::engine::{Answers, Fleet, chain};
+use crate::engine::{Answers, Fleet, FleetKey, by_spelling, chain};
 
 /// The time that the other hosts get after the first usable answer. That answer may come from a host that has missed a change.
 const GRACE: Duration = Duration::from_secs(2);
@@ -64,10 +64,10 @@ pub async fn discover(
     let found: Vec<_> = answers.values().flatten().collect();
     let votes = |one: &Discovered| found.iter().filter(|it| **it == one).count();
     let best = found.iter().copied().max_by_key(|it| (it.revision, votes(it)));
-    best.cloned().ok_or_else(|| unreachable(&answers))
+    best.cloned().ok_or_else(|| by_spelling(unreachable(&answers)))
 }
 
-async fn ask(fleet: &Fleet, key: String, name: &ClusterName, id: &str) -> Answers<Discovered> {
+async fn ask(fleet: &Fleet, key: FleetKey, name: &ClusterName, id: &str) -> Answers<Discovered> {
     let keys = BTreeSet::from([key]);
     fleet.observe_some(&keys, async |_, host| read(&host, name, id).await).await
 }

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use planner::control_plane::{NamedKey, UnmanagedEncryption};
 
 use super::{HostObservation, Recovery};
+use crate::engine::FleetKey;
 
 /// Sets `facts.unmanaged` of each host to the entries of its encryption configuration that are in no node's keyring and not in the
 /// recovery bundle.
 pub(super) fn judge(
-    observations: &mut BTreeMap<String, HostObservation>,
+    observations: &mut BTreeMap<FleetKey, HostObservation>,
     recovery: Option<&Recovery>,
 ) {
     let keyrings = observations.values().filter(|it| it.is_ours()).map(|it| &it.keyring);

@@ -12,8 +12,8 @@ use super::layout::{ETCD_CREDENTIALS, dir};
 use super::{ControlPlane, KIND};
 use crate::actions::ca_rotation::read_text;
 use crate::actions::record_name;
-use crate::engine::most_severe;
 use crate::engine::record::{Claim, Record};
+use crate::engine::{FleetKey, most_severe};
 
 /// Returns true if this node of the control plane `name` uses the etcd cluster with the id `cluster` and still depends on a CA other
 /// than `ca` to connect to it.
@@ -42,7 +42,7 @@ impl ControlPlane<'_> {
     /// settings. Such a node has missed a rotation, or etcd was recreated from a snapshot and the node's caches are stale.
     pub(super) async fn require_restart_for_other_ca(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
     ) -> Result<(), HostError> {
         let directory = self.run_config.cas().directory;
         let read = self

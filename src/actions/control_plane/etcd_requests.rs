@@ -19,9 +19,9 @@ use super::{ControlPlane, RunConfig};
 use crate::actions::etcd_client::{self, issue};
 use crate::actions::host_state::Journal as _;
 use crate::actions::{Recorded, record_name, write_record};
-use crate::engine::causes;
 use crate::engine::chain;
 use crate::engine::record::{Claim, Record};
+use crate::engine::{FleetKey, causes};
 
 /// The lifetime of the provider's etcd client certificate. Longer than any observation.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_mins(10);
@@ -96,7 +96,7 @@ impl ControlPlane<'_> {
         &mut self,
         requests: &[SignRequest],
     ) -> Result<Vec<String>, HostError> {
-        let keys: Vec<String> = self.etcd.keys().map(str::to_owned).collect();
+        let keys: Vec<FleetKey> = self.etcd.keys().cloned().collect();
         let secret = self.first_secret();
         self.register_with_etcd(secret.as_ref()).await;
         let mut why = None;
@@ -137,7 +137,7 @@ impl ControlPlane<'_> {
 
     async fn register_with_etcd(&mut self, secret: Option<&EncryptionKey>) {
         let (claim, id) = (self.etcd_claim(), self.run_config.own.id.clone());
-        let all = self.etcd.keys().map(str::to_owned).collect();
+        let all = self.etcd.keys().cloned().collect();
         let own = self.as_consumer(secret);
         let own = Some((&own, &self.run_config.desired.lost_hosts));
         let cluster = &self.run_config.etcd.name;
@@ -147,18 +147,18 @@ impl ControlPlane<'_> {
         });
         // An unreachable host is tolerated, because the other hosts have the same record.
         for (key, error) in noted.await.into_iter().filter_map(|(key, it)| Some((key, it.err()?))) {
-            tracing::warn!(host = key, error = %chain(&error), "cannot register the control plane on this etcd host");
+            tracing::warn!(host = %key, error = %chain(&error), "cannot register the control plane on this etcd host");
         }
     }
 
     /// Removes the control plane from the consumers of the etcd cluster. Its objects stay in etcd. An unreachable host keeps its record.
     pub(super) async fn unregister_from_etcd(&mut self) {
         let (claim, id) = (self.etcd_claim(), self.run_config.own.id.clone());
-        let all = self.etcd.keys().map(str::to_owned).collect();
+        let all = self.etcd.keys().cloned().collect();
         let noted =
             self.etcd.some(&all, async |_, host| update_consumers(&host, &claim, &id, None).await);
         for (key, error) in noted.await.into_iter().filter_map(|(key, it)| Some((key, it.err()?))) {
-            tracing::warn!(host = key, error = %chain(&error), "cannot unregister the control plane from this etcd host");
+            tracing::warn!(host = %key, error = %chain(&error), "cannot unregister the control plane from this etcd host");
         }
         self.etcd.release().await;
     }

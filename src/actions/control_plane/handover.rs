@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::ControlPlane;
 use super::api_server::{credentials, is_at_rest};
 use super::health::Server;
-use crate::engine::poll_until;
+use crate::engine::{FleetKey, poll_until};
 
 /// The two components that elect a leader.
 pub(in crate::actions) const CONTROLLERS: [Component; 2] =
@@ -68,7 +68,7 @@ pub(super) async fn move_leaders(host: &Locked, name: &ClusterName) -> Result<()
 impl ControlPlane<'_> {
     /// Frees the expired leases of those `components` that run on no node, such as the leases in the snapshot of a migration.
     pub(super) async fn free_abandoned_leases(&self, components: &[Component]) {
-        let is_down = |key: &String, it: Component| {
+        let is_down = |key: &FleetKey, it: Component| {
             self.observations.get(key).is_some_and(|seen| seen.facts.part(it).unit.is_down())
         };
         let mut abandoned = CONTROLLERS.to_vec();

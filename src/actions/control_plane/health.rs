@@ -17,10 +17,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::access::{ADMINISTRATORS, Access, PROVIDER, credentials};
 use super::running::{flag, socket};
 use super::{ControlPlane, HostLayout, HostObservation};
-use crate::actions::is_former;
 use crate::actions::signing::ClientKey;
-use crate::engine::Fleet;
 use crate::engine::poll_until;
+use crate::engine::{Fleet, FleetKey};
 
 /// The time after which an unready component counts as stuck. An API server needs 3 s, or more if all start at once on few CPUs.
 const STUCK_AFTER: Duration = Duration::from_mins(1);
@@ -32,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const LIFETIME: Duration = Duration::from_hours(24);
 
 /// A host's key in the fleet, and a component on that host.
-type At = (String, Component);
+type At = (FleetKey, Component);
 
 /// The results of the latest round of probes, and the history from earlier rounds.
 #[derive(Debug, Default)]
@@ -77,7 +76,7 @@ impl ControlPlane<'_> {
                 .into_iter()
                 .collect::<BTreeSet<_>>()
         };
-        let alive: BTreeMap<String, BTreeSet<Component>> =
+        let alive: BTreeMap<FleetKey, BTreeSet<Component>> =
             self.observations.iter().map(|(key, it)| (key.clone(), runs(it))).collect();
         let is_any = |it: &BTreeSet<Component>| it.contains(&Component::ApiServer);
         if self.credentials.is_none() && alive.values().any(is_any) {
@@ -121,7 +120,7 @@ impl ControlPlane<'_> {
         }
         self.round.conclude(&alive, serves, &reported);
         // An API server that knows none of etcd's members cannot become ready.
-        let is_cut_off = |key: &String| {
+        let is_cut_off = |key: &FleetKey| {
             let list = observations[key].etcd_servers();
             list.is_some_and(|all| !all.iter().any(|it| desired.etcd.endpoints.contains(it)))
         };
@@ -165,16 +164,16 @@ impl ControlPlane<'_> {
 /// Returns the node whose hostname matches a lease holder. Local hosts share one hostname, so they yield `Leader::Other`.
 fn leader(
     holder: &str,
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
 ) -> Leader {
     let host = holder_host(holder);
     let called = |former: bool| {
-        let hosts = observations.iter().filter(move |(key, _)| is_former(key) == former);
+        let hosts = observations.iter().filter(move |(key, _)| key.is_former() == former);
         hosts.filter(|(_, it)| it.hostname == host).collect::<Vec<_>>()
     };
     let name =
-        |key: &str| layouts.get(key).map_or(Leader::Other, |it| Leader::Node(it.name.clone()));
+        |key: &FleetKey| layouts.get(key).map_or(Leader::Other, |it| Leader::Node(it.name.clone()));
     match (called(false).as_slice(), called(true).as_slice()) {
         ([(key, _)], _) | ([], [(key, _)]) => name(key),
         _ => Leader::Other,
@@ -292,7 +291,7 @@ async fn is_controller_healthy(host: &Host, at: SocketAddr) -> bool {
 impl Round {
     fn conclude(
         &mut self,
-        alive: &BTreeMap<String, BTreeSet<Component>>,
+        alive: &BTreeMap<FleetKey, BTreeSet<Component>>,
         serves: BTreeSet<At>,
         reported: &[Reported],
     ) {
@@ -326,12 +325,12 @@ impl Round {
     }
 
     /// Returns true if a component has been unready for longer than it needs to start, or keeps exiting.
-    pub(super) fn is_stuck(&self, key: &str, component: Component) -> bool {
+    pub(super) fn is_stuck(&self, key: &FleetKey, component: Component) -> bool {
         self.stuck.contains(&(key.to_owned(), component))
     }
 
     /// Resets the startup timers of components that were just started.
-    pub(super) fn started(&mut self, keys: &BTreeSet<String>, components: &[Component]) {
+    pub(super) fn started(&mut self, keys: &BTreeSet<FleetKey>, components: &[Component]) {
         self.since.retain(|(key, it), _| !(keys.contains(key) && components.contains(it)));
         self.stuck.retain(|(key, it)| !(keys.contains(key) && components.contains(it)));
         for key in keys.iter().filter(|_| components.contains(&Component::ApiServer)) {
@@ -341,7 +340,7 @@ impl Round {
     }
 
     /// Changes the starting units in a host's facts to running or stuck, according to the probes.
-    pub(super) fn judge(&self, key: &str, facts: &mut Facts) {
+    pub(super) fn judge(&self, key: &FleetKey, facts: &mut Facts) {
         for component in Component::ALL.iter().copied() {
             let (at, part) = ((key.to_owned(), component), facts.part_mut(component));
             if part.unit != Unit::Starting {
@@ -392,7 +391,7 @@ mod tests {
         };
         let mut facts = Facts::new(planner::host::MachineId("m".to_owned()));
         facts.parts = [part; 3];
-        round.judge("a", &mut facts);
+        round.judge(&"a".into(), &mut facts);
         facts.part(component).unit
     }
 
@@ -401,9 +400,9 @@ mod tests {
     async fn detects_server_that_never_serves() {
         let mut round = Round::default();
         let both = BTreeSet::from([SERVER, MANAGER]);
-        let alive = BTreeMap::from([("a".to_owned(), both)]);
+        let alive = BTreeMap::from([(FleetKey::from("a"), both)]);
         let observe = |round: &mut Round, serves: &[Component]| {
-            let serves = serves.iter().map(|it| ("a".to_owned(), *it)).collect();
+            let serves = serves.iter().map(|it| (FleetKey::from("a"), *it)).collect();
             round.conclude(&alive, serves, &[]);
             (unit(round, SERVER), unit(round, MANAGER))
         };
@@ -411,7 +410,7 @@ mod tests {
         tokio::time::advance(STUCK_AFTER).await;
         // The controller manager is not marked as stuck while its API server is down.
         assert_eq!(observe(&mut round, &[]), (Unit::Stuck, Unit::Starting));
-        round.started(&BTreeSet::from(["a".to_owned()]), &[SERVER]);
+        round.started(&BTreeSet::from([FleetKey::from("a")]), &[SERVER]);
         assert_eq!(observe(&mut round, &[]), (Unit::Starting, Unit::Starting));
         tokio::time::advance(STUCK_AFTER / 2).await;
         assert_eq!(observe(&mut round, &[SERVER]), (Unit::Running, Unit::Starting));
@@ -424,7 +423,7 @@ mod tests {
 
     #[test]
     fn gives_time_to_controller_that_exited_for_its_api_server() {
-        let key = "a".to_owned();
+        let key = FleetKey::from("a");
         let alive = BTreeMap::from([(key.clone(), BTreeSet::from([SERVER, MANAGER]))]);
         for (restarted, expected) in [(SERVER, Unit::Starting), (MANAGER, Unit::Stuck)] {
             let mut round = Round::default();

@@ -15,7 +15,7 @@ use super::layout::user;
 use super::{ControlPlane, HostObservation};
 use crate::actions::batch::put_all;
 use crate::actions::identity::random_bytes;
-use crate::engine::most_severe;
+use crate::engine::{FleetKey, most_severe};
 
 /// The file with the first encryption key for Secrets, in base64. Only the agent reads it; the API server has the key in its own file.
 pub(super) const SECRETBOX: &str = "secretbox.key";
@@ -125,7 +125,7 @@ impl ControlPlane<'_> {
     /// has them. The observations must show the CAs as they are now.
     pub(super) async fn share_keys(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
     ) -> Result<Option<EncryptionKey>, HostError> {
         let (accounts, secret) = (self.service_account_key(keys).await?, self.secret()?);
         let public = derive_public_key(&accounts).map_err(|reason| self.key_error(reason))?;
@@ -170,7 +170,7 @@ impl ControlPlane<'_> {
     }
 
     /// Returns the key of an owned host that satisfies `has`, preferring a host that has started an API server.
-    fn source(&self, has: impl Fn(&HostObservation) -> bool) -> Option<String> {
+    fn source(&self, has: impl Fn(&HostObservation) -> bool) -> Option<FleetKey> {
         let ours = self.observations.iter().filter(|(_, it)| it.is_ours() && has(it));
         ours.min_by_key(|(_, it)| !it.facts.is_begun).map(|(key, _)| key.clone())
     }
@@ -178,12 +178,14 @@ impl ControlPlane<'_> {
     /// Returns the private service account key in PEM, and generates it if no host has one.
     pub(super) async fn service_account_key(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
     ) -> Result<Vec<u8>, HostError> {
         let from = if let Some(key) = self.source(|it| it.has_accounts) {
             key
         } else {
-            let first = keys.first().cloned().unwrap_or_default();
+            let Some(first) = keys.first().cloned() else {
+                return Err(self.key_error("no node has the service account key".to_owned()));
+            };
             let (one, layouts) = (BTreeSet::from([first.clone()]), &self.layouts);
             let user = user(Component::ApiServer);
             let made = self.fleet.some(&one, async |key, host| {

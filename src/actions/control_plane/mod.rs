@@ -85,8 +85,8 @@ pub use self::session::Session;
 pub use self::status::{NodeReport, Report, status};
 pub use self::tunnel::Tunnel;
 pub use self::upgrade::{Usage, usage};
-use crate::actions::{is_former, seen, split_answers};
-use crate::engine::{Fleet, World, most_severe};
+use crate::actions::{seen, split_answers};
+use crate::engine::{Fleet, FleetKey, World, most_severe};
 
 /// The resource kind in the records on the hosts.
 pub const KIND: &str = "control_plane";
@@ -99,10 +99,10 @@ pub struct ControlPlane<'a> {
     etcd: &'a mut Fleet,
     run_config: RunConfig,
     /// The layout of each host, by fleet key.
-    layouts: BTreeMap<String, HostLayout>,
+    layouts: BTreeMap<FleetKey, HostLayout>,
     /// True if this run destroys the control plane.
     is_destroy: bool,
-    observations: BTreeMap<String, HostObservation>,
+    observations: BTreeMap<FleetKey, HostObservation>,
     credentials: Option<Credentials>,
     round: Round,
     data: Data,
@@ -111,7 +111,7 @@ pub struct ControlPlane<'a> {
     /// True if this run has taken the snapshot before a minor upgrade.
     has_upgrade_snapshot: bool,
     /// The keys of the nodes that this run has given new settings.
-    reconfigured: BTreeSet<String>,
+    reconfigured: BTreeSet<FleetKey>,
     failed: BTreeMap<Name, Option<FailureCause>>,
 }
 
@@ -121,7 +121,7 @@ impl<'a> ControlPlane<'a> {
         fleet: &'a mut Fleet,
         etcd: &'a mut Fleet,
         run_config: RunConfig,
-        layouts: BTreeMap<String, HostLayout>,
+        layouts: BTreeMap<FleetKey, HostLayout>,
         is_destroy: bool,
     ) -> Self {
         Self {
@@ -142,7 +142,7 @@ impl<'a> ControlPlane<'a> {
     }
 
     /// Returns the latest observation of each host that answered, by fleet key.
-    pub fn observations(&self) -> &BTreeMap<String, HostObservation> {
+    pub fn observations(&self) -> &BTreeMap<FleetKey, HostObservation> {
         &self.observations
     }
 
@@ -169,7 +169,7 @@ impl<'a> ControlPlane<'a> {
     }
 
     /// Observes the hosts in `keys` again, within a step that changes no other host.
-    async fn observe_again(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    async fn observe_again(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         let (layouts, run_config) = (&self.layouts, &self.run_config);
         let answers = self.fleet.some(keys, async |key, host| {
             observation::observe(&host, &layouts[&key], run_config).await
@@ -180,7 +180,7 @@ impl<'a> ControlPlane<'a> {
     }
 
     fn assemble(&self) -> Observed {
-        let node = |key: &str| match self.observations.get(key) {
+        let node = |key: &FleetKey| match self.observations.get(key) {
             Some(observation) => {
                 let mut facts = observation.facts.clone();
                 self.round.judge(key, &mut facts);
@@ -196,11 +196,11 @@ impl<'a> ControlPlane<'a> {
                 facts.had_other_etcd &= !self.has_rewritten;
                 Node::Seen(Box::new(facts))
             }
-            None => Node::Unreachable { last: self.run_config.last.get(key).copied() },
+            None => Node::Unreachable { last: self.run_config.last.get(key.as_str()).copied() },
         };
         let (mut nodes, mut former) = (BTreeMap::new(), BTreeMap::new());
         for (key, layout) in &self.layouts {
-            let map = if is_former(key) { &mut former } else { &mut nodes };
+            let map = if key.is_former() { &mut former } else { &mut nodes };
             map.insert(layout.name.clone(), node(key));
         }
         Observed {
@@ -219,8 +219,8 @@ impl<'a> ControlPlane<'a> {
     }
 
     /// Converts the names of configured nodes to their fleet keys.
-    fn keys(names: &[Name]) -> BTreeSet<String> {
-        names.iter().map(ToString::to_string).collect()
+    fn keys(names: &[Name]) -> BTreeSet<FleetKey> {
+        names.iter().map(FleetKey::current).collect()
     }
 }
 
@@ -253,9 +253,9 @@ impl World for ControlPlane<'_> {
 /// Observes every host without locking it, for a refresh. Returns the observations, and the error of each host that did not answer.
 pub async fn observe_all(
     fleet: &Fleet,
-    layouts: &BTreeMap<String, HostLayout>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
     run_config: &RunConfig,
-) -> (BTreeMap<String, HostObservation>, BTreeMap<String, Unusable>) {
+) -> (BTreeMap<FleetKey, HostObservation>, BTreeMap<FleetKey, Unusable>) {
     let answers = fleet
         .observe(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
     let (mut observations, unreachable) = split_answers(answers.await);
@@ -264,15 +264,15 @@ pub async fn observe_all(
 }
 
 /// Returns the state of the latest keyring. `None` if no node that answered has the keys.
-pub fn key_rotation(observations: &BTreeMap<String, HostObservation>) -> Option<Rotation> {
+pub fn key_rotation(observations: &BTreeMap<FleetKey, HostObservation>) -> Option<Rotation> {
     Facts::with_latest_keyring(observations.values().map(|it| &it.facts)).map(|it| it.rotation)
 }
 
 /// Returns the differences that an apply would repair.
 pub fn drift(
     run_config: &RunConfig,
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
 ) -> Vec<Finding> {
     let hosts = layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
     let mut found: Vec<_> =

@@ -15,13 +15,13 @@ use super::host_state::HostState;
 use super::removal::Keys;
 use crate::actions::binaries::Binaries;
 use crate::actions::host_state::Journal as _;
-use crate::actions::{former_key, write_record};
-use crate::engine::most_severe;
+use crate::actions::write_record;
+use crate::engine::{FleetKey, most_severe};
 
 impl ControlPlane<'_> {
     pub(super) async fn perform_step(&mut self, step: &Step) -> Result<(), HostError> {
         self.replace_outdated_binaries(step).await?;
-        let one = |host: &Name| BTreeSet::from([host.to_string()]);
+        let one = |host: &Name| BTreeSet::from([FleetKey::current(host)]);
         match step {
             Step::TakeOwnership { hosts } => self.record(hosts, false).await,
             Step::Record { hosts } => {
@@ -70,7 +70,7 @@ impl ControlPlane<'_> {
                 self.remove_rollback_copy(&keys).await
             }
             Step::Rollback { host, .. } => self.roll_back(host).await,
-            Step::Decommission { host, .. } => self.decommission(&former_key(host)).await,
+            Step::Decommission { host, .. } => self.decommission(&FleetKey::former(host)).await,
             Step::Rewrite { hosts } => {
                 let (keys, version) = (Self::keys(hosts), self.run_config.desired.version);
                 // An API server that rejects new issuers keeps the old ones, but would fail at its next start. Validate them first.
@@ -80,10 +80,10 @@ impl ControlPlane<'_> {
                 self.write(&keys, Component::ALL, version).await
             }
             Step::Destroy { hosts, is_purged } => {
-                let former = hosts.iter().map(former_key);
-                let keys = hosts.iter().map(ToString::to_string).chain(former);
+                let former = hosts.iter().map(FleetKey::former);
+                let keys = hosts.iter().map(FleetKey::current).chain(former);
                 // Skip hosts that this control plane does not own.
-                let is_ours = |it: &String| {
+                let is_ours = |it: &FleetKey| {
                     self.observations.get(it).is_some_and(super::HostObservation::is_ours)
                 };
                 let keys = keys.filter(is_ours).collect();
@@ -113,8 +113,8 @@ impl ControlPlane<'_> {
     /// Applies `edit` to the journal of each host in `keys`, and writes the journal to the host.
     pub(super) async fn update_journal(
         &mut self,
-        keys: &BTreeSet<String>,
-        edit: impl Fn(&str, &mut HostState) + Sync,
+        keys: &BTreeSet<FleetKey>,
+        edit: impl Fn(&FleetKey, &mut HostState) + Sync,
     ) -> Result<(), HostError> {
         let (observations, claim) = (&self.observations, &self.run_config.own.claim);
         let done = self.fleet.some(keys, async |key, host| {
@@ -142,7 +142,7 @@ impl ControlPlane<'_> {
 
     async fn install_release(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         version: Version,
     ) -> Result<(), HostError> {
         let (observations, programs) = (&self.observations, &self.run_config.programs);
@@ -160,7 +160,7 @@ impl ControlPlane<'_> {
     }
 
     /// Starts API servers for the first time. The journal is written first, so that a later run knows that etcd may hold their objects.
-    async fn begin(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    async fn begin(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         if !self.run_config.is_known
             && self.run_config.recovery.is_none()
             && matches!(self.data, Data::Absent | Data::Adoptable)
@@ -191,7 +191,7 @@ impl ControlPlane<'_> {
 
     async fn bind_administrators(&mut self, on: &Name) -> Result<(), HostError> {
         let (layouts, desired) = (&self.layouts, &self.run_config.desired);
-        let keys = BTreeSet::from([on.to_string()]);
+        let keys = BTreeSet::from([FleetKey::current(on)]);
         let bound = self.fleet.some(&keys, async |key, host| {
             let layout = &layouts[&key];
             host.bind_administrators(BindAdministratorsRequest {

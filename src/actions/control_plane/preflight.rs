@@ -1,6 +1,7 @@
 //! Preflight requirements for the hosts and for the network between them.
 
 use super::{HostLayout, RunConfig};
+use crate::engine::FleetKey;
 use crate::engine::preflight::{Needs, NetworkNeeds, Port};
 
 /// Returns the requirements for the host of a node.
@@ -16,7 +17,7 @@ pub fn network_needs(run_config: &RunConfig) -> NetworkNeeds {
     let members = etcd.members.iter().map(|(key, at)| (format!("etcd {key}"), *at));
     let name = Some(&desired.endpoint).filter(|it| it.address().is_none());
     NetworkNeeds {
-        hosts: nodes.map(|(key, it)| (key.to_string(), it.address)).collect(),
+        hosts: nodes.map(|(key, it)| (FleetKey::current(key), it.address)).collect(),
         ports: vec![Port { number: desired.port, is_vital: false }],
         servers: members.collect(),
         names: name.map(|it| it.host().to_owned()).into_iter().collect(),

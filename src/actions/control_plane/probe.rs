@@ -15,7 +15,7 @@ use super::health::{Server, holders};
 use super::layout::api_server_unit;
 use super::{Access, KIND, Session, discover};
 use crate::actions::{recorded, seen};
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 
 /// The time limit for the questions to an API server.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
@@ -61,12 +61,12 @@ async fn running_server(host: &Host, name: &ClusterName) -> Result<Option<Server
 /// Opens a session with those of `targets` whose API servers run now. Returns `None` if there is none.
 pub(in crate::actions) async fn session(
     hosts: &Arc<Hosts>,
-    mut targets: BTreeMap<String, Target>,
+    mut targets: BTreeMap<FleetKey, Target>,
     name: &ClusterName,
 ) -> Option<Session> {
     let all = Fleet::new(Arc::clone(hosts), targets.clone(), "");
     let servers = seen(all.observe(async |_, host| running_server(&host, name).await).await);
-    let nodes: BTreeMap<String, SocketAddr> =
+    let nodes: BTreeMap<FleetKey, SocketAddr> =
         servers.into_iter().filter_map(|(key, server)| Some((key, server?.at))).collect();
     targets.retain(|key, _| nodes.contains_key(key));
     let fleet = Fleet::new(Arc::clone(hosts), targets, "");

@@ -18,8 +18,8 @@ use super::host_facts::HostReply;
 use super::layout::ETCD_CREDENTIALS;
 use super::{ControlPlane, HostLayout};
 use crate::actions::agent_service::{self, Installation, unit_path};
-use crate::engine::most_severe;
 use crate::engine::poll;
+use crate::engine::{FleetKey, most_severe};
 
 /// The time after which a proxy counts as hung. It is long, because the repair cuts the API server's connections.
 const STATUS_LIMIT: Duration = Duration::from_secs(8);
@@ -161,7 +161,7 @@ impl Proxy {
 impl ControlPlane<'_> {
     pub(super) async fn update_proxies(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
     ) -> Result<(), HostError> {
         let (layouts, observations, name) =
             (&self.layouts, &self.observations, &self.run_config.desired.name);

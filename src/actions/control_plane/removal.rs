@@ -17,7 +17,7 @@ use super::{ControlPlane, HostLayout};
 use crate::actions::batch::all_ok;
 use crate::actions::host_state::Journal as _;
 use crate::actions::{random_id, record_name, remove_own_files, stamp_path};
-use crate::engine::most_severe;
+use crate::engine::{FleetKey, most_severe};
 
 /// The treatment of a node's keys when the node is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(super) enum Keys {
 
 impl ControlPlane<'_> {
     /// Removes one node while the others go on.
-    pub(super) async fn decommission(&mut self, key: &str) -> Result<(), HostError> {
+    pub(super) async fn decommission(&mut self, key: &FleetKey) -> Result<(), HostError> {
         let name = &self.run_config.desired.name;
         self.fleet.one(key, async |_, host| stop_leaders(&host, name, &CONTROLLERS).await).await?;
         self.clean(&BTreeSet::from([key.to_owned()]), Keys::Wiped).await
@@ -44,7 +44,7 @@ impl ControlPlane<'_> {
     /// Removes the node from the hosts in `keys`. The ownership record is removed last, so that an interrupted removal can be resumed.
     pub(super) async fn clean(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         becomes: Keys,
     ) -> Result<(), HostError> {
         let id = &self.run_config.own.id;

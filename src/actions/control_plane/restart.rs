@@ -18,7 +18,7 @@ use super::observation::content;
 use super::{ControlPlane, HostObservation};
 use crate::actions::batch::{all_ok, put_all};
 use crate::actions::services::prepare_start;
-use crate::engine::most_severe;
+use crate::engine::{FleetKey, most_severe};
 
 /// Extra seconds for systemd, in addition to the time that a service may take to stop.
 pub(super) const MARGIN: u64 = 30;
@@ -27,7 +27,12 @@ const LOG_LINES: u32 = 200;
 
 impl ControlPlane<'_> {
     /// Returns the desired unit and files of a component on the host `key`.
-    fn wanted(&self, key: &str, which: Component, version: Version) -> Result<Wanted, HostError> {
+    fn wanted(
+        &self,
+        key: &FleetKey,
+        which: Component,
+        version: Version,
+    ) -> Result<Wanted, HostError> {
         let keyring = self.observations.get(key).map(|it| it.keyring.clone()).unwrap_or_default();
         let route = self.observations.get(key).map_or(Route::Direct, |it| it.proxy.route);
         self.layouts[key].wanted(
@@ -40,11 +45,11 @@ impl ControlPlane<'_> {
 
     fn all_wanted(
         &self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         components: &[Component],
         version: Version,
-    ) -> Result<BTreeMap<String, Vec<(Component, Wanted)>>, HostError> {
-        let of = |key: &String| {
+    ) -> Result<BTreeMap<FleetKey, Vec<(Component, Wanted)>>, HostError> {
+        let of = |key: &FleetKey| {
             let each = components.iter().map(|it| Ok((*it, self.wanted(key, *it, version)?)));
             Ok((key.clone(), each.collect::<Result<Vec<_>, HostError>>()?))
         };
@@ -54,7 +59,7 @@ impl ControlPlane<'_> {
     /// Lets each binary validate its desired arguments and files, without changing the running services.
     pub(super) async fn dry_run(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         components: &[Component],
         version: Version,
     ) -> Result<(), HostError> {
@@ -72,7 +77,7 @@ impl ControlPlane<'_> {
     /// Writes the directories, files and units of the components. Restarts nothing.
     pub(super) async fn write(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         components: &[Component],
         version: Version,
     ) -> Result<(), HostError> {
@@ -106,7 +111,7 @@ impl ControlPlane<'_> {
     /// unencrypted Secrets during or after their rewrite.
     async fn require_restart_after_plaintext(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
     ) -> Result<(), HostError> {
         let mut keys = keys.clone();
         keys.retain(|key| self.observations.get(key).is_some_and(|it| it.facts.stores_plaintext));
@@ -117,7 +122,7 @@ impl ControlPlane<'_> {
     /// never a missed one.
     pub(super) async fn run(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         components: &[Component],
         action: Action,
     ) -> Result<(), HostError> {
@@ -127,7 +132,7 @@ impl ControlPlane<'_> {
         let (layouts, round, credentials) = (&self.layouts, &self.round, &self.credentials);
         let (observations, desired) = (&self.observations, &self.run_config.desired);
         // Use the address from the observation that was made before the files were written.
-        let server = |key: &str, component| {
+        let server = |key: &FleetKey, component| {
             Server::new(desired, observations[key].socket(&layouts[key], desired, component))
         };
         let limit = (desired.shutdown_delay.as_secs() + 85 + MARGIN).try_into().unwrap_or(u32::MAX);
@@ -167,7 +172,7 @@ impl ControlPlane<'_> {
         // Reset the startup timers even if the reply was lost, because the components may have started.
         self.round.started(keys, components);
         let refused = done?;
-        let on_disk = |key: &str, component: Component| {
+        let on_disk = |key: &FleetKey, component: Component| {
             self.observations.get(key).and_then(|it| it.on_disk.get(&component)).cloned()
         };
         let started: BTreeMap<_, Vec<_>> = keys
@@ -200,7 +205,7 @@ impl ControlPlane<'_> {
     /// Prepares the restart of components, so that it leaves no lease without an active leader.
     async fn hand_over(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         components: &[Component],
     ) -> Result<(), HostError> {
         let (desired, round) = (&self.run_config.desired, &self.round);
@@ -222,10 +227,10 @@ impl ControlPlane<'_> {
         components: &[Component],
         version: Version,
     ) -> Result<(), HostError> {
-        let keys = BTreeSet::from([host.to_string()]);
+        let keys = BTreeSet::from([FleetKey::current(host)]);
         self.dry_run(&keys, components, version).await?;
         self.save_rollback_copy(host).await?;
-        self.reconfigured.insert(host.to_string());
+        self.reconfigured.insert(FleetKey::current(host));
         self.write(&keys, components, version).await?;
         self.run(&keys, components, Action::Restart).await
     }
@@ -233,7 +238,7 @@ impl ControlPlane<'_> {
     /// Saves the current files for a rollback, unless an older working copy exists or they are too new for the data. The journal is
     /// updated last, so that it never refers to an incomplete copy.
     async fn save_rollback_copy(&mut self, host: &Name) -> Result<(), HostError> {
-        let key = host.to_string();
+        let key = FleetKey::current(host);
         let Some(observation) = self
             .observations
             .get(&key)
@@ -268,7 +273,7 @@ impl ControlPlane<'_> {
     /// Deletes the rollback copy. The journal first marks the copy as obsolete, and drops the entry after the deletion.
     pub(super) async fn remove_rollback_copy(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
     ) -> Result<(), HostError> {
         let over =
             |state: &mut HostState| state.previous.iter_mut().for_each(|it| it.is_over = true);
@@ -284,7 +289,7 @@ impl ControlPlane<'_> {
     /// Removes secret files that the API server no longer uses, such as the credentials of a removed webhook.
     pub(super) async fn remove_credentials(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
     ) -> Result<(), HostError> {
         let version = self.run_config.desired.version;
         let wanted = self.all_wanted(keys, &[Component::ApiServer], version)?;
@@ -306,24 +311,24 @@ impl ControlPlane<'_> {
 
     /// Returns the desired units and files of all components of a node.
     fn files(&self, host: &Name) -> Result<Vec<File>, HostError> {
-        let key = BTreeSet::from([host.to_string()]);
+        let key = BTreeSet::from([FleetKey::current(host)]);
         let wanted = self.all_wanted(&key, Component::ALL, self.run_config.desired.version)?;
         let all = wanted.values().flatten().flat_map(|(_, it)| it.all());
         Ok(all.cloned().collect())
     }
 
     /// Reads from the log why a component is not ready. A rollback calls this first, because its restart fills the log.
-    async fn failure_cause(&mut self, key: &str) -> Option<FailureCause> {
+    async fn failure_cause(&mut self, key: &FleetKey) -> Option<FailureCause> {
         let component = Component::ALL.iter().copied().find(|it| self.round.is_stuck(key, *it))?;
         let unit = self.layouts[key].unit(component);
         let log = self.fleet.one(key, async |_, host| host.logs(&unit, LOG_LINES).await).await;
         let line = decisive_line(&log.ok()??)?;
-        tracing::warn!(host = key, %component, line, "the component is not ready with the new settings; rolling back");
+        tracing::warn!(host = %key, %component, line, "the component is not ready with the new settings; rolling back");
         Some(FailureCause { component, line })
     }
 
     pub(super) async fn roll_back(&mut self, host: &Name) -> Result<(), HostError> {
-        let key = host.to_string();
+        let key = FleetKey::current(host);
         let previous = self.observations.get(&key).and_then(|it| it.host_state.previous.clone());
         let keys = BTreeSet::from([key.clone()]);
         if previous.as_ref().is_some_and(|it| it.is_over) {

@@ -21,8 +21,8 @@ use tokio::time::timeout;
 use super::access::{Access, credentials};
 use super::health::Server;
 use super::{ControlPlane, HostLayout, HostObservation, RunConfig};
-use crate::engine::causes;
 use crate::engine::{Fleet, Run, Stopped, World, chain, converge};
+use crate::engine::{FleetKey, causes};
 
 const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
 /// The keys of the ConfigMap that hold CAs.
@@ -76,8 +76,8 @@ impl<'a> ConfigMap<'a> {
     fn new(
         fleet: &'a Fleet,
         run_config: &'a RunConfig,
-        layouts: &BTreeMap<String, HostLayout>,
-        observations: &BTreeMap<String, HostObservation>,
+        layouts: &BTreeMap<FleetKey, HostLayout>,
+        observations: &BTreeMap<FleetKey, HostObservation>,
     ) -> Option<Self> {
         let (desired, nodes) =
             (&run_config.desired, || observations.iter().filter(|it| it.1.signs()));
@@ -94,7 +94,7 @@ impl<'a> ConfigMap<'a> {
                 all.extend(Some(ca).filter(|it| !all.contains(it)));
             }
         }
-        let server = |(key, node): (&String, &HostObservation)| {
+        let server = |(key, node): (&FleetKey, &HostObservation)| {
             Some((key.clone(), node.socket(layouts.get(key)?, desired, Component::ApiServer)))
         };
         let nodes = nodes().filter_map(server).collect();
@@ -185,8 +185,8 @@ impl ControlPlane<'_> {
 pub async fn retired_ca_drift(
     fleet: &Fleet,
     run_config: &RunConfig,
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
 ) -> Option<Finding> {
     let mut config_map = ConfigMap::new(fleet, run_config, layouts, observations)?;
     config_map.observe().await.ok()?.then(|| Finding::new(RETIRED).about(About::RetiredCa))

@@ -19,6 +19,7 @@ use super::ControlPlane;
 use super::host_facts::HostReply;
 use super::host_state::Started;
 use super::layout::Wanted;
+use crate::engine::FleetKey;
 
 /// Returns `desired` with another etcd generation.
 pub fn with_generation(desired: &Desired, generation: u64) -> Option<Desired> {
@@ -147,7 +148,7 @@ impl ControlPlane<'_> {
     /// Records the stamps of the files that are about to be written, for the processes that need no restart for them.
     pub(super) async fn update_stamps(
         &mut self,
-        wanted: &BTreeMap<String, Vec<(Component, Wanted)>>,
+        wanted: &BTreeMap<FleetKey, Vec<(Component, Wanted)>>,
         version: Version,
     ) -> Result<(), HostError> {
         let mut stamps = Vec::new();
@@ -165,7 +166,7 @@ impl ControlPlane<'_> {
         }
         let keys: BTreeSet<_> = stamps.iter().map(|it| it.0.clone()).collect();
         self.update_journal(&keys, |key, journal| {
-            for (_, component, started) in stamps.iter().filter(|it| it.0 == key) {
+            for (_, component, started) in stamps.iter().filter(|(host, ..)| host == key) {
                 journal.start(*component, Some(started.clone()));
             }
         })

@@ -18,7 +18,7 @@ use super::health::holders;
 use super::layout::dir;
 use super::observation::LEAVES;
 use crate::actions::health::first_expiry;
-use crate::engine::{Fleet, chain, unusable};
+use crate::engine::{Fleet, FleetKey, chain, unusable};
 
 /// The lifetime of the provider's client certificate. Longer than any observation.
 const LIFETIME: Duration = Duration::from_mins(10);
@@ -29,7 +29,7 @@ pub struct Report {
     /// True if every API server is ready and both leases are held.
     pub is_ready: bool,
     /// The status of each requested node, by name.
-    pub nodes: BTreeMap<String, NodeReport>,
+    pub nodes: BTreeMap<FleetKey, NodeReport>,
     /// The leader of the controller managers, as `<hostname>_<id>`.
     pub controller_manager: Option<String>,
     /// The leader of the schedulers, as `<hostname>_<id>`.
@@ -85,7 +85,7 @@ pub async fn status(fleet: &Fleet, access: &Access, by: Instant) -> Report {
         };
         Ok(seen)
     });
-    let late = |key: &String| (key.clone(), trouble("the host did not answer in time".into()));
+    let late = |key: &FleetKey| (key.clone(), trouble("the host did not answer in time".into()));
     let seen = match timeout_at(by, answers).await {
         Ok(answers) => {
             answers.into_iter().map(|(key, it)| (key, it.unwrap_or_else(unreachable))).collect()
@@ -106,7 +106,7 @@ fn unreachable(error: HostError) -> Seen {
 }
 
 async fn observe(
-    key: &str,
+    key: &FleetKey,
     host: &Host,
     access: &Access,
     credentials: &Result<Credentials, String>,
@@ -153,7 +153,7 @@ async fn previous_ca_users(api: &Api, access: &Access) -> Option<Vec<String>> {
     Some(nodes.chain(pods).collect())
 }
 
-fn conclude(seen: BTreeMap<String, Seen>) -> Report {
+fn conclude(seen: BTreeMap<FleetKey, Seen>) -> Report {
     let are_ready = !seen.is_empty() && seen.values().all(|it| it.report.is_ready == Some(true));
     let holders = seen.values().find_map(|it| it.holders.clone());
     let [controller_manager, scheduler] = holders.unwrap_or_default();
@@ -178,7 +178,7 @@ mod tests {
             Seen { previous_ca_users: None, report, holders: is_ready.map(|_| holders) }
         };
         let check = |nodes: Vec<Seen>, expected: bool| {
-            let named = ["a", "b"].map(str::to_owned).into_iter().zip(nodes).collect();
+            let named = ["a", "b"].map(FleetKey::from).into_iter().zip(nodes).collect();
             assert_eq!(conclude(named).is_ready, expected);
         };
         let ready = || node(Some(true), Some("a_1"));
@@ -187,7 +187,7 @@ mod tests {
         check(vec![node(None, None), ready()], false);
         check(vec![node(Some(true), None)], false);
         check(vec![], false);
-        let report = conclude(BTreeMap::from([("b".to_owned(), ready())]));
+        let report = conclude(BTreeMap::from([("b".into(), ready())]));
         assert_eq!(report.controller_manager.as_deref(), Some("a_1"));
     }
 }

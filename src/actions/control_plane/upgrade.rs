@@ -43,7 +43,7 @@ pub async fn usage(fleet: &Fleet, access: &Access) -> Usage {
     let mut found = Usage::default();
     for (key, answer) in answers.await {
         let Ok((samples, nodes)) = answer else {
-            found.silent.push(key);
+            found.silent.push(key.to_string());
             continue;
         };
         found.deprecated_apis.extend(samples);

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::{Consumer, EtcdCluster};
 use crate::actions::control_plane::{observe_api_server, restart_api_server};
-use crate::engine::{World as _, chain};
+use crate::engine::{FleetKey, World as _, chain};
 
 /// The number of further observations before a removal is refused. After a change of etcd, an API server may be unready for a moment,
 /// and a proxy needs a few seconds to check a new member.
@@ -74,8 +74,12 @@ impl EtcdCluster<'_> {
         };
         let Some(fleet) = (self.connector.0)(consumer) else { return found };
         let unreachable = self.unreachable_nodes.entry(found.id.clone()).or_default();
-        let nodes: BTreeSet<String> =
-            consumer.hosts.keys().filter(|it| !unreachable.contains(*it)).cloned().collect();
+        let nodes: BTreeSet<FleetKey> = consumer
+            .hosts
+            .keys()
+            .filter(|it| !unreachable.contains(*it))
+            .map(FleetKey::from)
+            .collect();
         let (name, cluster) = (&consumer.name, &self.run_config.own.id);
         let answers = fleet.observe_some(&nodes, async |_, host| {
             Box::pin(observe_api_server(&host, name, cluster)).await
@@ -83,23 +87,23 @@ impl EtcdCluster<'_> {
         for (node, answer) in answers.await {
             match answer {
                 Ok(Some(it)) => {
-                    found.proxies.extend(it.proxy.map(|passing| (node.clone(), passing)));
+                    found.proxies.extend(it.proxy.map(|passing| (node.to_string(), passing)));
                     let (is_known, in_unit) = (it.is_known, it.in_unit);
                     match it.running {
                         _ if !it.serves => {}
                         Some(running) => drop(
                             found
                                 .api_servers
-                                .insert(node, ApiServer { is_known, running, in_unit }),
+                                .insert(node.to_string(), ApiServer { is_known, running, in_unit }),
                         ),
                         None => found.known_with_proxy += usize::from(is_known),
                     }
                 }
                 Ok(None) => {}
                 Err(error) => {
-                    tracing::warn!(host = node, error = %chain(&error), "cannot check which etcd members the API server uses");
+                    tracing::warn!(host = %node, error = %chain(&error), "cannot check which etcd members the API server uses");
                     if matches!(error, HostError::Unreachable { .. }) {
-                        unreachable.insert(node);
+                        unreachable.insert(node.to_string());
                     }
                 }
             }

@@ -7,6 +7,7 @@ use host::messages::{FactsRequest, file};
 use host::{File, Host, HostError, Locked};
 use planner::Next;
 use planner::host::Certificates;
+use planner::name::Name;
 use planner::pki::rotation::MAIN;
 use planner::pki::transition::CaStatuses;
 use planner::pki::{
@@ -21,9 +22,8 @@ use super::{EtcdCluster, HostObservation, RecordedClients};
 use crate::actions::batch::{all_ok, put_all};
 use crate::actions::ca_rotation::{self, Holders, HostCas, Rotates};
 use crate::actions::etcd_client::SERVER;
-use crate::actions::is_former;
 use crate::actions::signing::{request, subject};
-use crate::engine::most_severe;
+use crate::engine::{FleetKey, current_hosts, most_severe};
 
 /// Enough steps to create and copy the CA, create keys and issue certificates, with retries. More steps mean that the planner does not
 /// converge.
@@ -35,30 +35,33 @@ const MAX_STEPS: usize = 12;
 /// A name or a lifetime is not valid in a certificate.
 pub(super) fn desired(
     run_config: &RunConfig,
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
 ) -> Result<Desired, String> {
-    let wanted = layouts.iter().filter(|(key, _)| !is_former(key));
+    let wanted = current_hosts(layouts);
     let rotation = ca_rotation::Rotation::latest(rotations(observations).into_values());
-    let spec = |(key, layout): (&String, &HostLayout)| {
-        let runs = observations.get(key).and_then(HostObservation::listen_address);
+    let spec = |(name, layout): (&Name, &HostLayout)| {
+        let runs = observations.get(name.as_str()).and_then(HostObservation::listen_address);
         let leaves = run_config.leaves(layout, runs, &rotation).map_err(|it| it.to_string())?;
-        Ok((key.clone(), Spec { holds_ca: true, leaves }))
+        Ok((name.to_string(), Spec { holds_ca: true, leaves }))
     };
     let hosts = wanted.map(spec).collect::<Result<_, String>>()?;
     Desired::new(run_config.ca(), hosts).map_err(|it| it.to_string())
 }
 
 pub(super) fn observed(
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
 ) -> pki::Observed {
-    let seen = |key: &String| observations.get(key).map(|it| it.pki.clone());
-    pki::Observed { now: now(), hosts: layouts.keys().map(|it| (it.clone(), seen(it))).collect() }
+    let seen = |key: &FleetKey| observations.get(key).map(|it| it.pki.clone());
+    pki::Observed {
+        now: now(),
+        hosts: layouts.keys().map(|it| (it.to_string(), seen(it))).collect(),
+    }
 }
 
 impl EtcdCluster<'_> {
-    pub(super) async fn issue_certificates(&mut self, on: &str) -> Result<(), HostError> {
+    pub(super) async fn issue_certificates(&mut self, on: &FleetKey) -> Result<(), HostError> {
         let host = self.layouts[on].host.clone();
         let refused = |reason: String| {
             let call = "issue the etcd certificates".to_owned();
@@ -73,7 +76,7 @@ impl EtcdCluster<'_> {
             let desired =
                 desired(&self.run_config, &self.layouts, &self.observations).map_err(refused)?;
             let mut observed = observed(&self.layouts, &self.observations);
-            observed.hosts.retain(|key, seen| seen.is_some() || !self.can_ignore(key));
+            observed.hosts.retain(|key, seen| seen.is_some() || !self.can_ignore(&key.into()));
             match pki::next(&desired, &observed) {
                 Next::Done | Next::Wait(_) => {
                     let is_new = self
@@ -85,7 +88,13 @@ impl EtcdCluster<'_> {
                     if !self
                         .run_config
                         .cas()
-                        .adopt(self.fleet, &rotations(&self.observations), on, is_new, &profiles)
+                        .adopt(
+                            self.fleet,
+                            &rotations(&self.observations),
+                            on.as_str(),
+                            is_new,
+                            &profiles,
+                        )
                         .await?
                     {
                         return self.copy_certificates().await;
@@ -104,7 +113,7 @@ impl EtcdCluster<'_> {
 
     /// Reads only the keys and certificates again, on the hosts that have answered. If one of them fails, observes all hosts in full.
     async fn observe_certificates(&mut self) {
-        let keys: BTreeSet<String> = self.observations.keys().cloned().collect();
+        let keys: BTreeSet<FleetKey> = self.observations.keys().cloned().collect();
         let layouts = &self.layouts;
         let read = self
             .fleet
@@ -119,10 +128,10 @@ impl EtcdCluster<'_> {
 
     /// Returns true if an unreachable host cannot hold a newer CA than the others: the host is being removed, and either it is in
     /// `lost_hosts` or a recorded rotation identifies the current CA.
-    fn can_ignore(&self, key: &str) -> bool {
+    fn can_ignore(&self, key: &FleetKey) -> bool {
         let is_lost = self.run_config.desired.lost_hosts.contains(&self.layouts[key].name);
         let is_rotated = self.observations.values().any(|it| it.ca_rotation.is_recorded());
-        is_former(key) && (is_lost || is_rotated)
+        key.is_former() && (is_lost || is_rotated)
     }
 
     async fn make(&mut self, desired: &Desired, step: &Step) -> Result<(), HostError> {
@@ -146,7 +155,7 @@ impl EtcdCluster<'_> {
                     .some(&hosts(leaves), async |key, host| {
                         let layout = &layouts[&key];
                         make_directory_at(&host, layout).await?;
-                        let own = leaves.iter().filter(|it| it.host == key);
+                        let own = leaves.iter().filter(|it| it.host == key.as_str());
                         let paths: Vec<_> = own.map(|it| layout.key(&it.name)).collect();
                         all_ok(
                             join_all(paths.iter().map(|it| host.make_key(it, (USER, USER)))).await,
@@ -168,7 +177,7 @@ impl EtcdCluster<'_> {
             try_join_all(paths.iter().map(|it| host.read(it, 1 << 16))).await
         });
         let contents = read.await?.unwrap_or_default();
-        let to = to.iter().cloned().collect();
+        let to = to.iter().map(FleetKey::from).collect();
         let put = self.fleet.some(&to, async |key, host| {
             let layout = &layouts[&key];
             make_directory_at(&host, layout).await?;
@@ -190,7 +199,7 @@ impl EtcdCluster<'_> {
         by: &str,
         leaves: &[Leaf],
     ) -> Result<(), HostError> {
-        let involved = hosts(leaves).into_iter().chain([by.to_owned()]).collect();
+        let involved = hosts(leaves).into_iter().chain([by.into()]).collect();
         self.fleet.check_clocks(&involved, &self.run_config.called).await?;
         let layouts = &self.layouts;
         let profile = |leaf: &Leaf| desired.hosts().get(&leaf.host)?.leaves.get(&leaf.name);
@@ -198,7 +207,7 @@ impl EtcdCluster<'_> {
             .fleet
             .some(&hosts(leaves), async |key, host| {
                 let mut requests = Vec::new();
-                for leaf in leaves.iter().filter(|it| it.host == key) {
+                for leaf in leaves.iter().filter(|it| it.host == key.as_str()) {
                     let Some(profile) = profile(leaf) else { continue };
                     let (host, path) = (&host, layouts[&key].key(&leaf.name));
                     requests.push(async move {
@@ -219,7 +228,7 @@ impl EtcdCluster<'_> {
             .some(&hosts(leaves), async |key, host| {
                 let mut files = Vec::new();
                 for ((leaf, _), pem) in requests.iter().zip(&signed) {
-                    if leaf.host == key {
+                    if leaf.host == key.as_str() {
                         let (path, content) =
                             (layouts[&key].certificate(&leaf.name), pem.clone().into());
                         files.push(File { path, content, mode: 0o644, ..File::default() });
@@ -235,7 +244,7 @@ impl EtcdCluster<'_> {
     /// service.
     async fn copy_certificates(&mut self) -> Result<(), HostError> {
         let (layouts, observations) = (&self.layouts, &self.observations);
-        let wanted = observations.keys().filter(|it| !is_former(it)).cloned().collect();
+        let wanted = observations.keys().filter(|it| !it.is_former()).cloned().collect();
         let put = self.fleet.some(&wanted, async |key, host| {
             let Some(pem) = observations[&key].ca() else { return Ok(()) };
             let path = layouts[&key].certificate("ca");
@@ -287,8 +296,8 @@ async fn make_directory_at(host: &Locked, layout: &HostLayout) -> Result<(), Hos
     user.and(directory).map(drop)
 }
 
-fn hosts(leaves: &[Leaf]) -> BTreeSet<String> {
-    leaves.iter().map(|it| it.host.clone()).collect()
+fn hosts(leaves: &[Leaf]) -> BTreeSet<FleetKey> {
+    leaves.iter().map(|leaf| FleetKey::from(&leaf.host)).collect()
 }
 
 /// Summarises the state of one host's certificates for the etcd planner.
@@ -327,12 +336,12 @@ impl Rotates for EtcdCluster<'_> {
     fn holders(&mut self) -> Option<Holders<'_>> {
         self.credentials = None;
         let (observations, run_config) = (&self.observations, &self.run_config);
-        let is_unreachable = |key: &&String| !is_former(key) && !observations.contains_key(*key);
+        let is_unreachable = |key: &&FleetKey| !key.is_former() && !observations.contains_key(*key);
         let holders = Holders {
             set: run_config.cas(),
             fleet: self.fleet,
             hosts: host_cas(observations),
-            unreachable: self.layouts.keys().find(is_unreachable).cloned(),
+            unreachable: self.layouts.keys().find(is_unreachable).map(FleetKey::to_string),
             profiles: profiles(&run_config.desired, &run_config.certificates),
             clients: Some(Box::new(RecordedClients {
                 observations,
@@ -344,7 +353,9 @@ impl Rotates for EtcdCluster<'_> {
     }
 }
 
-fn host_cas(observations: &BTreeMap<String, HostObservation>) -> BTreeMap<&String, HostCas<'_>> {
+fn host_cas(
+    observations: &BTreeMap<FleetKey, HostObservation>,
+) -> BTreeMap<&FleetKey, HostCas<'_>> {
     let holders = observations.iter().filter(|(_, it)| it.is_ours() && it.can_sign());
     holders
         .map(|(key, it)| {
@@ -355,14 +366,14 @@ fn host_cas(observations: &BTreeMap<String, HostObservation>) -> BTreeMap<&Strin
 }
 
 /// Returns the status of the CA. The result is empty if no host that answered holds the CA.
-pub fn ca_statuses(observations: &BTreeMap<String, HostObservation>) -> CaStatuses {
+pub fn ca_statuses(observations: &BTreeMap<FleetKey, HostObservation>) -> CaStatuses {
     ca_rotation::statuses(host_cas(observations).values())
 }
 
-fn rotations(observations: &BTreeMap<String, HostObservation>) -> ca_rotation::Seen<'_> {
+fn rotations(observations: &BTreeMap<FleetKey, HostObservation>) -> ca_rotation::Seen<'_> {
     observations
         .iter()
-        .filter(|it| it.1.is_ours() || !is_former(it.0))
-        .map(|it| (it.0, &it.1.ca_rotation))
+        .filter(|(key, observation)| observation.is_ours() || !key.is_former())
+        .map(|(key, observation)| (key, &observation.ca_rotation))
         .collect()
 }

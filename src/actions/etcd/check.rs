@@ -10,6 +10,7 @@ use host::{Host, HostError};
 use planner::etcd::{ClusterName, MemberId, quorum};
 use planner::health::Space;
 use planner::health::{Advisory, Expiring, Fault, Health, Problem};
+use planner::name::Name;
 use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
@@ -74,7 +75,7 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
     health
         .topology
         .working
-        .extend(answers().filter(|it| it.1.members.is_some()).map(|it| it.0.clone()));
+        .extend(answers().filter(|it| it.1.members.is_some()).map(|it| it.0.to_string()));
     health.topology.reached.extend(members.values().flat_map(|it| it.peers.answering()));
     if !members.is_empty() && !members.values().any(|it| it.has_backup) {
         health.advisories.push(Advisory::NoBackup);
@@ -88,16 +89,19 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
         health.problems.extend(member.problems.iter().cloned());
         let Some(answer) = &member.answer else { continue };
         // A member that is down has a problem of its own, for which the others are not blamed.
-        let mut faults = member.peers.faults(|peer, _| answers().any(|it| it.0 == peer));
+        let mut faults =
+            member.peers.faults(|peer, _| answers().any(|(name, _)| name.as_str() == peer));
         if !answer.serves && faults.is_empty() {
             faults.push(list.map_or(Fault::NoQuorum, |_| Fault::NotReady(Vec::new())));
         }
         // These connections show whether a host that could not be checked is down.
-        faults.extend(
-            member.peers.faults(|peer, is_refused| !is_refused && !members.contains_key(peer)),
-        );
+        faults.extend(member.peers.faults(|peer, is_refused| {
+            !is_refused && !members.keys().any(|name| name.as_str() == peer)
+        }));
         let reaches_voters = answers().all(|(peer, it)| {
-            peer == key || !it.serves || member.peers.faults(|other, _| other == peer).is_empty()
+            peer == key
+                || !it.serves
+                || member.peers.faults(|other, _| other == peer.as_str()).is_empty()
         });
         if lagging.contains(&MemberId(answer.id)) {
             faults.push(Fault::Lags);
@@ -107,7 +111,7 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
         if health.alarms.is_empty() {
             faults.extend(Fault::of_quota(answer.status.db_size, member.quota));
         }
-        health.problems.extend(faults.into_iter().map(|it| Problem::new(key, &unit, it)));
+        health.problems.extend(faults.into_iter().map(|it| Problem::new(key.as_str(), &unit, it)));
     }
     // An alarm makes etcd refuse writes, which is already an outage.
     if let Some(list) = list.filter(|_| health.alarms.is_empty()) {
@@ -118,7 +122,7 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
 }
 
 async fn check_member(
-    key: &str,
+    key: &Name,
     host: &Host,
     applied: &Applied,
     access: &Access,
@@ -131,17 +135,17 @@ async fn check_member(
     let directories = vec![backup::SETTINGS.into()];
     let request =
         FactsRequest { units: units.to_vec(), disks, directories, ..FactsRequest::default() };
-    let services = Services::read(key, host, request).await?;
+    let services = Services::read(key.as_str(), host, request).await?;
 
-    let ask = async || ask_through(host, *access.members.get(key)?, credentials?).await;
+    let ask = async || ask_through(host, *access.members.get(key.as_str())?, credentials?).await;
     let is_settled = |answer: &Option<Answer>| answer.as_ref().is_none_or(|it| it.serves);
     let probe = async || match retry_until(ask, is_settled).await {
         None if credentials.is_some() => Err(Fault::NoAnswer),
         answer => Ok(answer),
     };
-    let others = access.members.iter().filter(|(other, _)| *other != key);
+    let others = access.members.iter().filter(|(other, _)| other.as_current() != Some(key));
     let peers: BTreeMap<_, _> = others
-        .map(|(other, client)| (other.clone(), SocketAddr::new(client.ip(), applied.peer_port)))
+        .map(|(other, client)| (other.to_string(), SocketAddr::new(client.ip(), applied.peer_port)))
         .collect();
     let directory = certificates(access.name.as_str());
     let files = ["ca.crt", &format!("{PEER}.crt"), &format!("{PEER}.key")]
@@ -164,7 +168,7 @@ async fn check_member(
     let full = disks
         .into_iter()
         .filter_map(|it| Fault::of_disk(&String::from_utf8_lossy(&it.path), it.used, it.available));
-    problems.extend(full.map(|it| Problem::new(key, &units[0], it)));
+    problems.extend(full.map(|it| Problem::new(key.as_str(), &units[0], it)));
     problems.extend(renewal?.problems);
     problems.extend(defragmentation?.problems);
     let prefix = backup::RunConfig::called(access.name.as_str(), "");

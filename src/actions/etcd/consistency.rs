@@ -11,7 +11,7 @@ use super::members::ask_through;
 use super::round::Round;
 use super::{EtcdCluster, HostLayout, HostObservation, RunConfig};
 use crate::actions::etcd_client::{Access, credentials};
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 
 /// The timeout for all questions to one member. A member without a quorum takes 3 s.
 const ANSWER_LIMIT: Duration = Duration::from_secs(6);
@@ -24,9 +24,9 @@ pub struct ObservedHosts<'a> {
     /// The configuration of the cluster.
     pub run_config: &'a RunConfig,
     /// The layout of each host.
-    pub layouts: &'a BTreeMap<String, HostLayout>,
+    pub layouts: &'a BTreeMap<FleetKey, HostLayout>,
     /// The observation of each host that has answered.
-    pub observations: &'a BTreeMap<String, HostObservation>,
+    pub observations: &'a BTreeMap<FleetKey, HostObservation>,
 }
 
 /// The answers of all members to a refresh or a plan.
@@ -65,14 +65,14 @@ impl ObservedHosts<'_> {
     }
 
     /// Returns the keys of the hosts that have data of the cluster.
-    pub(super) fn holders(self) -> BTreeSet<String> {
+    pub(super) fn holders(self) -> BTreeSet<FleetKey> {
         let all = self.observations.iter();
         let holders = all.filter(|(_, host)| host.is_ours() && host.facts.has_member_data());
         holders.map(|(key, _)| key.clone()).collect()
     }
 
     /// Returns the keys of the hosts whose member a majority has outvoted, now or earlier. Returns `None` during a dispute.
-    pub(super) fn outvoted(self, round: &Round, evidence: &Evidence) -> Option<BTreeSet<String>> {
+    pub(super) fn outvoted(self, round: &Round, evidence: &Evidence) -> Option<BTreeSet<FleetKey>> {
         if !evidence.dispute.is_empty() {
             return None;
         }
@@ -116,7 +116,7 @@ impl ObservedHosts<'_> {
     /// Reads from the members' metrics which of them have received a whole database. Both sides of a transfer count it, so it stays
     /// known if one of them restarts.
     pub(super) async fn transfers(self, round: &Round) -> BTreeSet<Transfer> {
-        let members: BTreeMap<String, MemberId> = round.ids().collect();
+        let members: BTreeMap<FleetKey, MemberId> = round.ids().collect();
         let keys = members.keys().cloned().collect();
         let asked = self.fleet.observe_some(&keys, async |key, host| {
             let address = self.layouts[&key].metrics(&self.run_config.desired);

@@ -13,6 +13,7 @@ use planner::pki::{Certificate, chain};
 use super::{ConnectFn, HostObservation, RunConfig};
 use crate::actions::ca_rotation::{Clients, Rotation};
 use crate::actions::control_plane::depends_on_other_ca;
+use crate::engine::FleetKey;
 
 /// A function that connects to the nodes of a control plane. The wrapper implements `Debug`.
 #[derive(Clone, Copy)]
@@ -26,7 +27,7 @@ impl fmt::Debug for Connector<'_> {
 
 /// The control planes that the hosts of a cluster have recorded.
 pub(super) struct RecordedClients<'a> {
-    pub(super) observations: &'a BTreeMap<String, HostObservation>,
+    pub(super) observations: &'a BTreeMap<FleetKey, HostObservation>,
     pub(super) run_config: &'a RunConfig,
     pub(super) connector: Connector<'a>,
 }
@@ -59,11 +60,14 @@ impl RecordedClients<'_> {
             for (node, answer) in answers.await {
                 match answer {
                     Ok(true) => {
-                        return Err(RotationError::ClientBehind { name: name.clone(), node });
+                        return Err(RotationError::ClientBehind {
+                            name: name.clone(),
+                            node: node.to_string(),
+                        });
                     }
                     Ok(false) => *has_answered = true,
                     Err(error) => {
-                        tracing::warn!(host = node, %error, "cannot check which etcd CA the node uses");
+                        tracing::warn!(host = %node, %error, "cannot check which etcd CA the node uses");
                     }
                 }
             }
@@ -82,7 +86,7 @@ impl RecordedClients<'_> {
 /// # Errors
 /// A node depends on the previous CA, or no node of a control plane answers.
 pub async fn check_clients(
-    observations: &BTreeMap<String, HostObservation>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
     run_config: &RunConfig,
     connect: ConnectFn<'_>,
 ) -> Result<(), RotationError> {
@@ -96,7 +100,7 @@ pub async fn check_clients(
 
 /// Lists the control planes whose API servers a restore could not stop, for a plan. Those on `lost` machines need no stopping.
 pub async fn unreachable_clients(
-    observations: &BTreeMap<String, HostObservation>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
     connect: ConnectFn<'_>,
     lost: &[Target],
 ) -> Vec<String> {

@@ -8,12 +8,13 @@ use planner::pki;
 
 use super::{HostLayout, HostObservation, RunConfig, certificates};
 use crate::actions::ca_rotation::unfinished;
+use crate::engine::FleetKey;
 
 /// Lists the differences in files, settings and certificates that an apply would repair.
 pub fn drift(
     run_config: &RunConfig,
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
 ) -> Vec<Finding> {
     let hosts = layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
     let mut found: Vec<_> = hosts

@@ -13,7 +13,7 @@ use super::consistency::{MemberAnswers, ObservedHosts};
 use super::layout::HostLayout;
 use super::observation::HostObservation;
 use super::run_config::RunConfig;
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 
 /// A refresh waits this long for the hashes of a large database. The apply compares them again in any case.
 const HASH_LIMIT: Duration = Duration::from_mins(1);
@@ -21,9 +21,9 @@ const HASH_LIMIT: Duration = Duration::from_mins(1);
 /// Queries the health endpoint of each member. Returns the answers by fleet key, with `None` if the host or the member does not answer.
 pub async fn query_health(
     fleet: &Fleet,
-    layouts: &BTreeMap<String, HostLayout>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
     run_config: &RunConfig,
-) -> BTreeMap<String, Option<Health>> {
+) -> BTreeMap<FleetKey, Option<Health>> {
     let asked = fleet.observe(async |key, host| {
         let stream = host.forward(&layouts[&key].metrics(&run_config.desired)).await?;
         Ok(health(stream).await)
@@ -33,7 +33,7 @@ pub async fn query_health(
 }
 
 /// Returns true if a member reports the NOSPACE alarm: the quota is exhausted, and etcd refuses writes.
-pub fn is_full(health: &BTreeMap<String, Option<Health>>) -> bool {
+pub fn is_full(health: &BTreeMap<FleetKey, Option<Health>>) -> bool {
     let problems = health.values().flatten().filter_map(Health::problem);
     problems.into_iter().any(|it| it.contains("NOSPACE"))
 }
@@ -46,7 +46,7 @@ pub struct DataCheck {
     /// The results of the comparisons so far.
     pub evidence: Evidence,
     /// The members with damaged data. Each comes with the refusal that an apply would give instead of rebuilding it, if any.
-    pub damaged: BTreeMap<String, Option<Refusal>>,
+    pub damaged: BTreeMap<FleetKey, Option<Refusal>>,
 }
 
 /// Compares the members' revisions, which is cheap. Compares all their data only if `is_suspect` is true, or there is a sign of a problem.
@@ -83,11 +83,11 @@ pub async fn check_data(
 /// Lists the health issues that an apply does not repair automatically.
 pub fn health_issues(
     run_config: &RunConfig,
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
-    health: &BTreeMap<String, Option<Health>>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
+    health: &BTreeMap<FleetKey, Option<Health>>,
 ) -> Vec<HealthIssue> {
-    let member_health = |(key, layout): (&String, &HostLayout)| {
+    let member_health = |(key, layout): (&FleetKey, &HostLayout)| {
         let health = health.get(key).and_then(Option::as_ref);
         let member_health = MemberHealth {
             problem: health.and_then(Health::problem).map(str::to_owned),

@@ -9,15 +9,15 @@ use super::{
     Access, HostLayout, HostObservation, MemberAnswers, ObservedHosts, RunConfig, ask_members,
     observe_all,
 };
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 
 /// The observations of the hosts of a fleet, and the answers of their members.
 #[derive(Debug)]
 pub struct Inspection<'a> {
     fleet: Fleet,
     run_config: &'a RunConfig,
-    layouts: &'a BTreeMap<String, HostLayout>,
-    observations: BTreeMap<String, HostObservation>,
+    layouts: &'a BTreeMap<FleetKey, HostLayout>,
+    observations: BTreeMap<FleetKey, HostObservation>,
     pub(super) round: Round,
 }
 
@@ -27,7 +27,7 @@ impl<'a> Inspection<'a> {
         fleet: Fleet,
         access: &Access,
         run_config: &'a RunConfig,
-        layouts: &'a BTreeMap<String, HostLayout>,
+        layouts: &'a BTreeMap<FleetKey, HostLayout>,
     ) -> Self {
         let ((observations, _), MemberAnswers(round)) =
             tokio::join!(observe_all(&fleet, layouts, run_config), ask_members(&fleet, access));

@@ -11,7 +11,7 @@ use super::EtcdCluster;
 use super::run_config::RunConfig;
 use crate::actions::binaries::Binaries;
 use crate::actions::installed_versions::installed;
-use crate::engine::most_severe;
+use crate::engine::{FleetKey, most_severe};
 
 impl RunConfig {
     /// Returns the installed versions, without the desired one if it contradicts a pinned checksum, and the drift in that case.
@@ -43,7 +43,7 @@ impl EtcdCluster<'_> {
 
     pub(super) async fn install_release(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         version: Version,
     ) -> Result<(), HostError> {
         let (observations, programs) = (&self.observations, &self.run_config.programs);

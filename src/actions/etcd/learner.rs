@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::EtcdCluster;
 use super::members::ask_through;
 use super::space::database_directory;
-use crate::engine::poll_until;
+use crate::engine::{FleetKey, poll_until};
 
 /// Maximum wait. After it, the learner is about to propose again by itself, or is still receiving a large snapshot.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -29,7 +29,11 @@ const POLL: Duration = Duration::from_millis(100);
 impl EtcdCluster<'_> {
     /// Waits briefly for the learner that was just started on the host `key`, and restarts it if it has caught up but does not serve.
     /// The next observation shows the result in any case.
-    pub(super) async fn await_learner(&mut self, key: &str, member: u64) -> Result<(), HostError> {
+    pub(super) async fn await_learner(
+        &mut self,
+        key: &FleetKey,
+        member: u64,
+    ) -> Result<(), HostError> {
         let (Some(credentials), Ok((voter, _))) =
             (self.credentials.clone(), self.voter(MemberId(0)))
         else {
@@ -51,7 +55,10 @@ impl EtcdCluster<'_> {
     }
 
     /// Deletes the incomplete databases that a removed learner has received. etcd leaves one for each transfer that a restart interrupts.
-    pub(super) async fn remove_partial_transfers(&mut self, key: &str) -> Result<(), HostError> {
+    pub(super) async fn remove_partial_transfers(
+        &mut self,
+        key: &FleetKey,
+    ) -> Result<(), HostError> {
         let directory = database_directory(&self.layouts[key]);
         let done = self.fleet.one(key, async |_, host| {
             for name in host.names(&directory).await?.iter().filter(|it| it.starts_with("tmp")) {

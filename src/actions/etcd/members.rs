@@ -13,7 +13,7 @@ use super::connections::Serving;
 use super::progress::Work;
 use super::{EtcdCluster, is_alive};
 use crate::actions::signing::ClientKey;
-use crate::engine::chain;
+use crate::engine::{FleetKey, chain};
 
 /// The errors with which etcd rejects a membership change that can succeed a few seconds later (api/v3rpc/rpctypes/error.go).
 const TOO_EARLY: [&str; 2] = [
@@ -40,7 +40,7 @@ pub(super) struct Answer {
 
 impl EtcdCluster<'_> {
     pub(super) async fn ask_members(&mut self) -> Result<(), HostError> {
-        let alive: BTreeMap<String, Work> = self
+        let alive: BTreeMap<FleetKey, Work> = self
             .observations
             .iter()
             .filter(|(_, it)| is_alive(it) && !self.round.removed.iter().any(|id| it.holds(*id)))
@@ -141,12 +141,12 @@ impl EtcdCluster<'_> {
     }
 
     /// Returns the status that the member on this host reported in the latest round.
-    pub(super) fn status_on(&self, key: &str) -> Result<Status, HostError> {
+    pub(super) fn status_on(&self, key: &FleetKey) -> Result<Status, HostError> {
         let answer = self.round.answers.get(key);
         answer.map(|it| it.status).ok_or_else(|| self.no_member())
     }
 
-    fn api_on(&self, found: Option<(&String, &Answer)>) -> Result<(Api, HostName), HostError> {
+    fn api_on(&self, found: Option<(&FleetKey, &Answer)>) -> Result<(Api, HostName), HostError> {
         let (key, answer) = found.ok_or_else(|| self.no_member())?;
         Ok((answer.api.clone(), self.layouts[key].host.clone()))
     }

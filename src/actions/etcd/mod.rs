@@ -75,8 +75,8 @@ use self::round::Round;
 pub use self::run_config::{RunConfig, profiles};
 pub use self::status::{MemberReport, Report, Reported, status};
 pub use crate::actions::etcd_client::{Access, KIND, issue};
-use crate::actions::{is_former, seen, split_answers};
-use crate::engine::{Fleet, World};
+use crate::actions::{seen, split_answers};
+use crate::engine::{Fleet, FleetKey, World};
 
 /// An etcd cluster during one run: its hosts, its configuration and the latest observations.
 #[derive(Debug)]
@@ -84,12 +84,12 @@ pub struct EtcdCluster<'a> {
     fleet: &'a mut Fleet,
     run_config: RunConfig,
     /// The layout of each host, by fleet key.
-    layouts: BTreeMap<String, HostLayout>,
+    layouts: BTreeMap<FleetKey, HostLayout>,
     /// True if this run destroys the cluster.
     is_destroy: bool,
-    observations: BTreeMap<String, HostObservation>,
+    observations: BTreeMap<FleetKey, HostObservation>,
     /// Data disks that are not mounted, by fleet key. Their hosts are treated as unreachable.
-    missing_disks: BTreeMap<String, Disk>,
+    missing_disks: BTreeMap<FleetKey, Disk>,
     credentials: Option<Credentials>,
     round: Round,
     /// The results of the comparisons of the members' data, from earlier runs and from this one.
@@ -107,7 +107,7 @@ impl<'a> EtcdCluster<'a> {
     pub fn new(
         fleet: &'a mut Fleet,
         run_config: RunConfig,
-        layouts: BTreeMap<String, HostLayout>,
+        layouts: BTreeMap<FleetKey, HostLayout>,
         is_destroy: bool,
     ) -> Self {
         Self {
@@ -135,7 +135,7 @@ impl<'a> EtcdCluster<'a> {
     }
 
     /// Returns the latest observation of each host that answered, by fleet key.
-    pub fn observations(&self) -> &BTreeMap<String, HostObservation> {
+    pub fn observations(&self) -> &BTreeMap<FleetKey, HostObservation> {
         &self.observations
     }
 
@@ -190,7 +190,7 @@ impl<'a> EtcdCluster<'a> {
     }
 
     fn assemble(&self) -> Observed {
-        let host = |key: &str| match self.observations.get(key) {
+        let host = |key: &FleetKey| match self.observations.get(key) {
             Some(observation) => {
                 let mut facts = observation.facts.clone();
                 if !facts.unit.is_down() {
@@ -200,11 +200,11 @@ impl<'a> EtcdCluster<'a> {
                 facts.exit = facts.exit.filter(|_| !self.round.has(key));
                 Host::Seen(Box::new(facts))
             }
-            None => Host::Unreachable { last: self.run_config.last.get(key).copied() },
+            None => Host::Unreachable { last: self.run_config.last.get(key.as_str()).copied() },
         };
         let (mut hosts, mut former) = (BTreeMap::new(), BTreeMap::new());
         for (key, layout) in &self.layouts {
-            if is_former(key) {
+            if key.is_former() {
                 let peer_url = layout.peer_url.clone();
                 former.insert(layout.name.clone(), Former { peer_url, host: host(key) });
             } else {
@@ -242,8 +242,8 @@ impl<'a> EtcdCluster<'a> {
     }
 
     /// Converts the names of configured members to fleet keys.
-    fn keys(names: &[Name]) -> BTreeSet<String> {
-        names.iter().map(ToString::to_string).collect()
+    fn keys(names: &[Name]) -> BTreeSet<FleetKey> {
+        names.iter().map(FleetKey::current).collect()
     }
 }
 
@@ -284,9 +284,9 @@ impl World for EtcdCluster<'_> {
 /// observed.
 pub async fn observe_all(
     fleet: &Fleet,
-    layouts: &BTreeMap<String, HostLayout>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
     run_config: &RunConfig,
-) -> (BTreeMap<String, HostObservation>, BTreeMap<String, Unusable>) {
+) -> (BTreeMap<FleetKey, HostObservation>, BTreeMap<FleetKey, Unusable>) {
     let answers = fleet.observe(async |key, host| {
         let layout = layouts[&key].as_found(&host).await?;
         Box::pin(observation::observe(&host, &layout, run_config)).await
@@ -302,15 +302,15 @@ pub async fn observe_all(
 }
 
 /// Returns the generation of an interrupted restore that must be finished before any other change.
-pub fn unfinished_restore(observations: &BTreeMap<String, HostObservation>) -> Option<u64> {
+pub fn unfinished_restore(observations: &BTreeMap<FleetKey, HostObservation>) -> Option<u64> {
     let progress: Vec<_> = observations.values().map(HostObservation::progress).collect();
     unfinished_generation(progress.iter())
 }
 
 /// Returns true if a host has lost its member's address, or if a member's unit has another address than its layout.
 pub fn has_moved_member(
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
 ) -> bool {
     observations.iter().any(|(key, HostObservation { facts, .. })| {
         let addresses = facts.on_disk.zip(layouts.get(key));
@@ -321,8 +321,8 @@ pub fn has_moved_member(
 
 /// Removes the observations of hosts whose data disk is not mounted, because they say nothing about the member. Returns those disks.
 fn take_missing_disks(
-    observations: &mut BTreeMap<String, HostObservation>,
-) -> BTreeMap<String, Disk> {
+    observations: &mut BTreeMap<FleetKey, HostObservation>,
+) -> BTreeMap<FleetKey, Disk> {
     let missing = observations.extract_if(.., |_, it| it.missing_disk.is_some());
     missing.filter_map(|(key, it)| Some((key, it.missing_disk?))).collect()
 }

@@ -14,8 +14,8 @@ use super::layout::{HostLayout, USER};
 use super::members::request_error;
 use super::removal::Data;
 use crate::actions::host_state::Journal as _;
-use crate::actions::{former_key, write_record};
-use crate::engine::most_severe;
+use crate::actions::write_record;
+use crate::engine::{FleetKey, most_severe};
 
 impl EtcdCluster<'_> {
     pub(super) async fn perform_step(&mut self, step: &Step) -> Result<(), HostError> {
@@ -23,7 +23,7 @@ impl EtcdCluster<'_> {
             Step::TakeOwnership { hosts } => self.claim(&Self::keys(hosts)).await,
             Step::CleanUp { hosts } => self.clean(&Self::keys(hosts), Data::Aside).await,
             Step::IssueCertificates { hosts } => match hosts.first() {
-                Some(first) => self.issue_certificates(first.as_str()).await,
+                Some(first) => self.issue_certificates(&FleetKey::current(first)).await,
                 None => Ok(()),
             },
             Step::InstallRelease { hosts, version } => {
@@ -41,10 +41,10 @@ impl EtcdCluster<'_> {
             }
             Step::CorrectOwner { hosts } => self.correct_owner(&self.present_keys(hosts)).await,
             Step::Restart { host } => {
-                self.run(&BTreeSet::from([host.to_string()]), Action::Restart).await
+                self.run(&BTreeSet::from([FleetKey::current(host)]), Action::Restart).await
             }
             Step::Reconfigure { host, version } => {
-                let keys = BTreeSet::from([host.to_string()]);
+                let keys = BTreeSet::from([FleetKey::current(host)]);
                 self.write_units(&keys, *version, None).await?;
                 self.start(&keys, Action::Restart, Some(*version)).await
             }
@@ -63,8 +63,8 @@ impl EtcdCluster<'_> {
                 if left.members.iter().any(|it| it.id == member.0) {
                     return Ok(());
                 }
-                self.remove_partial_transfers(host.as_str()).await?;
-                self.move_aside(&BTreeSet::from([host.to_string()])).await
+                self.remove_partial_transfers(&FleetKey::current(host)).await?;
+                self.move_aside(&BTreeSet::from([FleetKey::current(host)])).await
             }
             Step::RemoveMember { member, .. } => {
                 self.remove(*member, false).await?;
@@ -75,13 +75,15 @@ impl EtcdCluster<'_> {
                 let (api, host) = self.leader()?;
                 api.move_leader(member.0).await.map_err(request_error(host, "move the etcd leader"))
             }
-            Step::MoveAside { host } => self.move_aside(&BTreeSet::from([host.to_string()])).await,
+            Step::MoveAside { host } => {
+                self.move_aside(&BTreeSet::from([FleetKey::current(host)])).await
+            }
             Step::Decommission { host } => {
-                self.clean(&BTreeSet::from([former_key(host)]), Data::Aside).await
+                self.clean(&BTreeSet::from([FleetKey::former(host)]), Data::Aside).await
             }
             Step::UpdatePeerUrl { host, member, peer_url } => {
                 let address = self.layouts[host.as_str()].placement.address;
-                let keys = BTreeSet::from([host.to_string()]);
+                let keys = BTreeSet::from([FleetKey::current(host)]);
                 self.edit_journals(&keys, |_, it| it.reported = Some(address)).await?;
                 let (api, host) = self.voter(MemberId(0))?;
                 let updated = api.update(member.0, peer_url.as_str()).await;
@@ -106,11 +108,12 @@ impl EtcdCluster<'_> {
             Step::Record { hosts } => self.record(&Self::keys(hosts)).await,
             Step::Destroy { hosts, is_purged } => {
                 let data = if *is_purged { Data::Deleted } else { Data::Aside };
-                let former = hosts.iter().map(former_key);
-                let keys = hosts.iter().map(ToString::to_string).chain(former);
+                let former = hosts.iter().map(FleetKey::former);
+                let keys = hosts.iter().map(FleetKey::current).chain(former);
                 // Hosts that belong to another resource are left unchanged.
-                let is_ours =
-                    |key: &String| self.observations.get(key).is_some_and(|it| it.facts.is_ours());
+                let is_ours = |key: &FleetKey| {
+                    self.observations.get(key).is_some_and(|it| it.facts.is_ours())
+                };
                 let keys = keys.filter(is_ours).collect();
                 self.clean(&keys, data).await
             }
@@ -118,9 +121,13 @@ impl EtcdCluster<'_> {
     }
 
     /// Returns the fleet key for each name: that of the configured host, or that of the former host if the name is no longer configured.
-    fn present_keys(&self, names: &[Name]) -> BTreeSet<String> {
+    fn present_keys(&self, names: &[Name]) -> BTreeSet<FleetKey> {
         let key = |it: &Name| {
-            if self.layouts.contains_key(it.as_str()) { it.to_string() } else { former_key(it) }
+            if self.layouts.contains_key(it.as_str()) {
+                FleetKey::current(it)
+            } else {
+                FleetKey::former(it)
+            }
         };
         names.iter().map(key).collect()
     }
@@ -128,7 +135,7 @@ impl EtcdCluster<'_> {
     /// Applies `edit` to the journal of each of these hosts, and writes the journal back.
     pub(super) async fn edit_journals(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         edit: impl Fn(&HostLayout, &mut HostState) + Sync,
     ) -> Result<(), HostError> {
         let (layouts, observations, claim) =
@@ -172,7 +179,7 @@ impl EtcdCluster<'_> {
         .await
     }
 
-    async fn claim(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    async fn claim(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         let known = self.observations.values().find_map(|it| it.host_state.token.clone());
         let token = known.map_or_else(crate::actions::random_id, Ok);
         let token = token.map_err(|reason| {
@@ -215,7 +222,7 @@ impl EtcdCluster<'_> {
 
     async fn prepare(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         version: Version,
     ) -> Result<(), HostError> {
         let initial = match self.round.cluster() {
@@ -233,7 +240,7 @@ impl EtcdCluster<'_> {
     /// Creates the data directories and writes the unit files. Without `initial`, the existing bootstrap variables are kept.
     pub(super) async fn write_units(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         version: Version,
         initial: Option<Initial>,
     ) -> Result<(), HostError> {
@@ -270,11 +277,11 @@ impl EtcdCluster<'_> {
     }
 
     /// Starts or restarts the members with the unit files that are on their hosts.
-    async fn run(&mut self, keys: &BTreeSet<String>, action: Action) -> Result<(), HostError> {
+    async fn run(&mut self, keys: &BTreeSet<FleetKey>, action: Action) -> Result<(), HostError> {
         self.start(keys, action, None).await
     }
 
-    async fn bootstrap(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    async fn bootstrap(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         self.check_first_routes().await?;
         let (token, name) = (self.token(), &self.run_config.desired.name);
         let (cluster, members) = first_ids(&format!("{name}-{}", token.0), &self.seeds());
@@ -289,7 +296,7 @@ impl EtcdCluster<'_> {
         self.run(keys, Action::Start).await
     }
 
-    async fn record_formed(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    async fn record_formed(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         let list = self.list_members().await?;
         let members = Self::listed(&list, None);
         let initial = Initial::new(&self.run_config.desired, &self.token(), &members, false);
@@ -301,7 +308,7 @@ impl EtcdCluster<'_> {
             it.voters.clone_from(&voters);
         })
         .await?;
-        let mut by_version: BTreeMap<Version, BTreeSet<String>> = BTreeMap::new();
+        let mut by_version: BTreeMap<Version, BTreeSet<FleetKey>> = BTreeMap::new();
         for key in keys {
             let on_disk = self.observations.get(key).and_then(|it| it.facts.on_disk);
             let version = on_disk.map_or(self.run_config.desired.version, |it| it.version);
@@ -316,7 +323,7 @@ impl EtcdCluster<'_> {
     async fn add_learner(&mut self, name: &Name, peer_url: &PeerUrl) -> Result<(), HostError> {
         self.check_routes_of(name).await?;
         let address = self.layouts[name.as_str()].placement.address;
-        let keys = BTreeSet::from([name.to_string()]);
+        let keys = BTreeSet::from([FleetKey::current(name)]);
         self.edit_journals(&keys, |_, it| it.reported = Some(address)).await?;
         let (api, host) = self.voter(MemberId(0))?;
         let added = api.add_learner(peer_url.as_str()).await;
@@ -340,7 +347,7 @@ impl EtcdCluster<'_> {
                 "it is no longer in the member list, or the host already has etcd data".to_owned();
             return Err(HostError::Failed { host, call, reason });
         };
-        let keys = BTreeSet::from([name.to_string()]);
+        let keys = BTreeSet::from([FleetKey::current(name)]);
         let (cluster, member) = (list.cluster, learner.id);
         self.edit_journals(&keys, |_, it| {
             (it.cluster, it.member) = (Some(cluster), Some(member));
@@ -351,7 +358,7 @@ impl EtcdCluster<'_> {
         let initial = Initial::new(&self.run_config.desired, &self.token(), &members, false);
         self.write_units(&keys, on_disk.version, Some(initial)).await?;
         self.start(&keys, Action::Start, Some(on_disk.version)).await?;
-        self.await_learner(name.as_str(), member).await
+        self.await_learner(&FleetKey::current(name), member).await
     }
 
     async fn remove(&mut self, member: MemberId, is_learner: bool) -> Result<(), HostError> {
@@ -367,7 +374,7 @@ impl EtcdCluster<'_> {
         Ok(())
     }
 
-    async fn record(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    async fn record(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         self.record_voters(None, None).await?;
         let (observations, run_config) = (&self.observations, &self.run_config);
         let done = self.fleet.some(keys, async |key, host| {

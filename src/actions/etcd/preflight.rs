@@ -7,9 +7,9 @@ use planner::etcd::{DATA_SPACE, Desired};
 
 use super::layout::HostLayout;
 use super::run_config::RunConfig;
-use crate::actions::{Recorded, is_former, record_name};
+use crate::actions::{Recorded, record_name};
 use crate::engine::preflight::{Access, Needs, NetworkNeeds, Port};
-use crate::engine::{Fleet, Stopped};
+use crate::engine::{Fleet, FleetKey, Stopped};
 
 /// Disk space in bytes for the archive and the binaries of one version, with a margin. etcd 3.6 needs 24 MB and 61 MB.
 const RELEASE_BYTES: u64 = 160 << 20;
@@ -18,11 +18,11 @@ const RELEASE_BYTES: u64 = 160 << 20;
 /// cluster.
 pub async fn preflight(
     fleet: &mut Fleet,
-    layouts: &BTreeMap<String, HostLayout>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
     run_config: &RunConfig,
 ) -> Result<(), Stopped> {
-    let keys: BTreeSet<_> = layouts.keys().filter(|it| !is_former(it)).cloned().collect();
-    let needs = async |key: String, host: Locked| {
+    let keys: BTreeSet<_> = layouts.keys().filter(|it| !it.is_former()).cloned().collect();
+    let needs = async |key: FleetKey, host: Locked| {
         let layout = &layouts[&key];
         let records = host.records(&[&record_name(&run_config.own.claim)]).await?;
         let is_new = Recorded::of(&records, &run_config.own.claim) == Recorded::Absent;
@@ -37,7 +37,7 @@ pub fn network_needs(desired: &Desired) -> NetworkNeeds {
     let members = desired.members.iter().filter(|(_, it)| !it.is_local);
     let port = |number, is_vital| Port { number, is_vital };
     NetworkNeeds {
-        hosts: members.map(|(key, it)| (key.to_string(), it.address)).collect(),
+        hosts: members.map(|(key, it)| (FleetKey::current(key), it.address)).collect(),
         ports: vec![port(desired.ports.peer, true), port(desired.ports.client, false)],
         ..NetworkNeeds::default()
     }

@@ -11,6 +11,8 @@ use formats::size::Size;
 use tokio::time::Instant;
 use tracing::info;
 
+use crate::engine::FleetKey;
+
 /// A member that has neither served nor made progress for this long counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// The processor time that counts as progress within `STUCK_AFTER`. A member that only waits for its peers uses less.
@@ -36,7 +38,7 @@ pub(super) struct Work {
 
 /// The time at which each member that does not serve counts as stuck, by fleet key.
 #[derive(Debug, Default)]
-pub(super) struct Deadlines(BTreeMap<String, Deadline>);
+pub(super) struct Deadlines(BTreeMap<FleetKey, Deadline>);
 
 #[derive(Debug)]
 struct Deadline {
@@ -49,7 +51,7 @@ struct Deadline {
 
 impl Deadlines {
     /// Records an observation of the members that run but do not serve. All other members are forgotten.
-    pub(super) fn update(&mut self, waiting: &BTreeMap<String, Work>) {
+    pub(super) fn update(&mut self, waiting: &BTreeMap<FleetKey, Work>) {
         self.0.retain(|key, _| waiting.contains_key(key));
         for (key, work) in waiting {
             let now = (Instant::now(), work.size);
@@ -59,7 +61,7 @@ impl Deadlines {
             if LOG_INTERVAL <= took {
                 if BYTES <= grown {
                     let (size, rate) = (Size(work.size), Size(grown).rate(took));
-                    info!(host = key, "receiving the database: {size}, {rate}");
+                    info!(host = %key, "receiving the database: {size}, {rate}");
                 }
                 *logged = now;
             }
@@ -78,11 +80,11 @@ impl Deadlines {
     }
 
     /// Forgets the members on these hosts, because they were just started.
-    pub(super) fn reset(&mut self, keys: &BTreeSet<String>) {
+    pub(super) fn reset(&mut self, keys: &BTreeSet<FleetKey>) {
         self.0.retain(|key, _| !keys.contains(key));
     }
 
-    pub(super) fn is_stuck(&self, key: &str) -> bool {
+    pub(super) fn is_stuck(&self, key: &FleetKey) -> bool {
         self.0.get(key).is_some_and(|it| it.at <= Instant::now())
     }
 }
@@ -95,8 +97,8 @@ mod tests {
     async fn stuck_at(work: impl Fn(u64) -> Work) -> Option<u64> {
         let mut deadlines = Deadlines::default();
         for second in 0..3600 {
-            deadlines.update(&[("a".to_owned(), work(second))].into());
-            if deadlines.is_stuck("a") {
+            deadlines.update(&[("a".into(), work(second))].into());
+            if deadlines.is_stuck(&"a".into()) {
                 return Some(second);
             }
             tokio::time::advance(Duration::from_secs(1)).await;

@@ -11,7 +11,7 @@ use planner::etcd::MemberId;
 
 use super::EtcdCluster;
 use super::members::request_error;
-use crate::engine::most_severe;
+use crate::engine::{FleetKey, most_severe};
 
 /// The number of entries to append between two polls. etcd 3.6 writes a Raft snapshot after 10,000 (`DefaultSnapshotCount`,
 /// server/etcdserver/server.go).
@@ -24,7 +24,7 @@ const MAX_POLLS: usize = 120;
 impl EtcdCluster<'_> {
     pub(super) async fn force_raft_snapshots(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
     ) -> Result<(), HostError> {
         let before = self.raft_snapshot_counts(keys).await?;
         for _ in 0..MAX_POLLS {
@@ -50,8 +50,8 @@ impl EtcdCluster<'_> {
     /// Returns the number of Raft snapshots that each member has written since it started.
     async fn raft_snapshot_counts(
         &mut self,
-        keys: &BTreeSet<String>,
-    ) -> Result<BTreeMap<String, u64>, HostError> {
+        keys: &BTreeSet<FleetKey>,
+    ) -> Result<BTreeMap<FleetKey, u64>, HostError> {
         let (layouts, desired) = (&self.layouts, &self.run_config.desired);
         let asked = self.fleet.some(keys, async |key, host| {
             let stream = host.forward(&layouts[&key].metrics(desired)).await?;

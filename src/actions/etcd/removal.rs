@@ -13,7 +13,7 @@ use super::layout::is_certificate;
 use crate::actions::host_state::Journal as _;
 use crate::actions::services::{remove_service, remove_service_by};
 use crate::actions::{record_name, remove_own_files};
-use crate::engine::{Answers, most_severe};
+use crate::engine::{Answers, FleetKey, most_severe};
 
 /// The fate of a member's data when its host is cleaned: moved aside or deleted.
 #[derive(Clone, Copy, PartialEq)]
@@ -23,7 +23,7 @@ pub(super) enum Data {
 }
 
 impl EtcdCluster<'_> {
-    pub(super) async fn move_aside(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    pub(super) async fn move_aside(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         let (layouts, observations) = (&self.layouts, &self.observations);
         let done = self.fleet.some(keys, async |key, host| {
             let layout = &layouts[&key];
@@ -45,7 +45,7 @@ impl EtcdCluster<'_> {
     /// them.
     pub(super) async fn clear_wal_dir(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         new_member: u64,
     ) -> Result<(), HostError> {
         let layouts = &self.layouts;
@@ -72,7 +72,7 @@ impl EtcdCluster<'_> {
     /// last, so that the next run still recognises the host after an interruption.
     pub(super) async fn clean(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         data: Data,
     ) -> Result<(), HostError> {
         let mut done = Answers::new();

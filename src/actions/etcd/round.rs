@@ -11,12 +11,13 @@ use super::connections::Connections;
 use super::hashes::{LastComparison, lagging};
 use super::members::Answer;
 use super::progress::{Deadlines, Work};
+use crate::engine::FleetKey;
 
 /// The members' answers in the latest round of queries, and the timers that carry over from earlier rounds.
 #[derive(Debug, Default)]
 pub(super) struct Round {
     /// The members that answered, by fleet key.
-    pub(super) answers: BTreeMap<String, Answer>,
+    pub(super) answers: BTreeMap<FleetKey, Answer>,
     pub(super) list: Option<Members>,
     pub(super) alarms: Vec<AlarmMember>,
     deadlines: Deadlines,
@@ -24,9 +25,9 @@ pub(super) struct Round {
     /// The members that this run has removed. They are not queried, because a query could hang until their processes have exited.
     pub(super) removed: BTreeSet<MemberId>,
     /// Members, with their process IDs, for which the next observation does not wait for a leader election.
-    pub(super) leaderless: BTreeMap<String, u32>,
+    pub(super) leaderless: BTreeMap<FleetKey, u32>,
     /// The members that this run has started.
-    started: BTreeSet<String>,
+    started: BTreeSet<FleetKey>,
     /// The result of comparing the members' data in this round.
     pub(super) hashes: Hashes,
     last_comparison: LastComparison,
@@ -34,7 +35,7 @@ pub(super) struct Round {
 
 impl Round {
     /// Creates a round of these answers alone, for a read.
-    pub(super) fn of(answers: BTreeMap<String, Answer>) -> Self {
+    pub(super) fn of(answers: BTreeMap<FleetKey, Answer>) -> Self {
         let mut round = Self { answers, ..Self::default() };
         round.conclude(BTreeMap::new());
         round
@@ -54,22 +55,22 @@ impl Round {
     }
 
     /// Returns the ID of each member that has answered, by fleet key.
-    pub(super) fn ids(&self) -> impl Iterator<Item = (String, MemberId)> {
+    pub(super) fn ids(&self) -> impl Iterator<Item = (FleetKey, MemberId)> {
         self.answers.iter().map(|(key, answer)| (key.clone(), MemberId(answer.id)))
     }
 
     /// Returns true if the member on this host is a learner or part of a quorum.
-    pub(super) fn serves(&self, key: &str) -> bool {
+    pub(super) fn serves(&self, key: &FleetKey) -> bool {
         self.answers.get(key).is_some_and(|it| it.serves)
     }
 
     /// Returns the answers of the voters, with or without a quorum, by fleet key.
-    pub(super) fn voters(&self) -> impl Iterator<Item = (&String, &Answer)> {
+    pub(super) fn voters(&self) -> impl Iterator<Item = (&FleetKey, &Answer)> {
         // Only a learner serves without a member list.
         self.answers.iter().filter(|(_, it)| it.members.is_some() || !it.serves)
     }
 
-    pub(super) fn conclude(&mut self, mut alive: BTreeMap<String, Work>) {
+    pub(super) fn conclude(&mut self, mut alive: BTreeMap<FleetKey, Work>) {
         let listed = self.answers.values().find(|it| it.members.is_some());
         self.list = listed.and_then(|it| it.members.clone());
         self.alarms = listed.map(|it| it.alarms.clone()).unwrap_or_default();
@@ -85,18 +86,18 @@ impl Round {
     }
 
     /// Records that the members on these hosts were just started, which restarts their timers for becoming ready.
-    pub(super) fn started(&mut self, keys: &BTreeSet<String>) {
+    pub(super) fn started(&mut self, keys: &BTreeSet<FleetKey>) {
         self.deadlines.reset(keys);
         self.started.extend(keys.iter().cloned());
     }
 
     /// Returns true if the member on this host answered in the latest round.
-    pub(super) fn has(&self, key: &str) -> bool {
+    pub(super) fn has(&self, key: &FleetKey) -> bool {
         self.answers.contains_key(key)
     }
 
     /// Classifies a unit that is not stopped. A member that was in a restart loop before this run counts as stuck at once.
-    pub(super) fn unit(&self, key: &str, is_looping: bool) -> Unit {
+    pub(super) fn unit(&self, key: &FleetKey, is_looping: bool) -> Unit {
         if self.serves(key) {
             return Unit::Running;
         }
@@ -151,8 +152,8 @@ mod tests {
     async fn detects_crash_loop() {
         let mut round = Round::default();
         let observe = |round: &mut Round, process: u32| {
-            round.conclude([("a".to_owned(), Work { process, ..Work::default() })].into());
-            round.unit("a", false)
+            round.conclude([("a".into(), Work { process, ..Work::default() })].into());
+            round.unit(&"a".into(), false)
         };
         for process in [10, 0, 11, 12, 0, 13] {
             assert_eq!(observe(&mut round, process), Unit::Starting);
@@ -160,7 +161,7 @@ mod tests {
         }
         assert_eq!(observe(&mut round, 14), Unit::Stuck);
         // The planner restarts the member, which resets its timer.
-        round.started(&BTreeSet::from(["a".to_owned()]));
+        round.started(&BTreeSet::from(["a".into()]));
         assert_eq!(observe(&mut round, 15), Unit::Starting);
         tokio::time::advance(Duration::from_secs(30)).await;
         assert_eq!(observe(&mut round, 16), Unit::Stuck);

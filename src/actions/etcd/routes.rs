@@ -14,8 +14,7 @@ use super::EtcdCluster;
 use super::certificates::desired;
 use super::run_config::PEER;
 use crate::actions::etcd_client::SERVER;
-use crate::actions::is_former;
-use crate::engine::{Fleet, most_severe};
+use crate::engine::{Fleet, FleetKey, current_hosts, most_severe};
 
 /// A peer address that a host must be able to reach.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +37,7 @@ const SOURCE_ADVICE: &str = "etcd rejects a peer whose source address is not in 
     `certificates.extra_sans`, or make each host use its member's address as the source address";
 
 /// The peer addresses that each host must reach, by fleet key.
-pub(super) type Routes = BTreeMap<String, Vec<PeerRoute>>;
+pub(super) type Routes = BTreeMap<FleetKey, Vec<PeerRoute>>;
 
 impl EtcdCluster<'_> {
     /// Checks the connections between a new member and all existing members, in both directions.
@@ -50,7 +49,7 @@ impl EtcdCluster<'_> {
         let back = PeerRoute { to: new_member.to_string(), at, is_served: false };
         let others = self.layouts.keys().filter(|it| self.round.has(it));
         let mut routes: Routes = others.map(|it| (it.clone(), vec![back.clone()])).collect();
-        routes.insert(new_member.to_string(), there.collect());
+        routes.insert(FleetKey::current(new_member), there.collect());
         self.check_routes(&routes).await?;
         self.dial_from(new_member).await
     }
@@ -87,15 +86,15 @@ impl EtcdCluster<'_> {
     /// Checks the connections between all members of a new cluster.
     pub(super) async fn check_first_routes(&mut self) -> Result<(), HostError> {
         let port = self.run_config.desired.ports.peer;
-        let wanted = || self.layouts.iter().filter(|(key, _)| !is_former(key));
-        let from = |(key, _): (&String, _)| {
-            let others = wanted().filter(|(it, _)| *it != key);
+        let wanted = || current_hosts(&self.layouts);
+        let from = |(name, _): (&Name, _)| {
+            let others = wanted().filter(|(other, _)| *other != name);
             let routes = others.map(|(to, layout)| PeerRoute {
-                to: to.clone(),
+                to: to.to_string(),
                 at: SocketAddr::new(layout.placement.address, port),
                 is_served: false,
             });
-            (key.clone(), routes.collect())
+            (FleetKey::current(name), routes.collect())
         };
         let routes: Routes = wanted().map(from).collect();
         self.check_routes(&routes).await
@@ -105,7 +104,7 @@ impl EtcdCluster<'_> {
         let called = &self.run_config.called;
         let leaves = desired(&self.run_config, &self.layouts, &self.observations);
         let leaves = leaves.map_err(|reason| failed(called, reason))?;
-        let leaf = |key: &String| leaves.hosts().get(key)?.leaves.get(PEER).cloned();
+        let leaf = |key: &FleetKey| leaves.hosts().get(key.as_str())?.leaves.get(PEER).cloned();
         let leaves = routes.keys().filter_map(|key| Some((key.clone(), leaf(key)?)));
         check_routes(self.fleet, called, routes, &leaves.collect()).await
     }
@@ -124,10 +123,10 @@ async fn check_routes(
     fleet: &mut Fleet,
     called: &HostName,
     routes: &Routes,
-    leaves: &BTreeMap<String, Profile>,
+    leaves: &BTreeMap<FleetKey, Profile>,
 ) -> Result<(), HostError> {
-    let keys: BTreeSet<String> = routes.keys().cloned().collect();
-    let dial = async |key: String, host: host::Locked| {
+    let keys: BTreeSet<FleetKey> = routes.keys().cloned().collect();
+    let dial = async |key: FleetKey, host: host::Locked| {
         let targets: Vec<_> = routes[&key].iter().map(|it| it.at).collect();
         host.dial(&targets).await
     };
@@ -212,7 +211,7 @@ mod tests {
         let target = |fake: &FakeHost| {
             let name = format!("{fake:?}").replace("FakeHost(\"", "").replace("\")", "");
             (
-                name.clone(),
+                FleetKey::from(&name),
                 Target {
                     name: name.parse().unwrap(),
                     transport: To::Custom(Arc::new(fake.clone())),
@@ -227,8 +226,8 @@ mod tests {
             vec![PeerRoute { to: to.to_owned(), at: at.parse().unwrap(), is_served: false }]
         };
         let routes = Routes::from([
-            ("a".to_owned(), route("b", "192.0.2.2:2380")),
-            ("b".to_owned(), route("a", "192.0.2.1:2380")),
+            ("a".into(), route("b", "192.0.2.2:2380")),
+            ("b".into(), route("a", "192.0.2.1:2380")),
         ]);
         let called = "etcd-prod".parse().unwrap();
         check_routes(&mut fleet, &called, &routes, &BTreeMap::new()).await.unwrap();

@@ -45,7 +45,7 @@ async fn read_cas(fleet: &Fleet, control_plane: &str) -> String {
         match answer {
             Ok(pem) => all += &pem,
             Err(error) => {
-                tracing::warn!(host, error = %chain(&error), "cannot read the control plane's CAs");
+                tracing::warn!(%host, error = %chain(&error), "cannot read the control plane's CAs");
             }
         }
     }

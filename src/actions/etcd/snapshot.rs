@@ -8,25 +8,31 @@ use planner::etcd::{Name, snapshots};
 
 use super::EtcdCluster;
 use crate::actions::etcd_client::SERVER;
+use crate::engine::FleetKey;
 
 /// The number of snapshots to keep. Older ones are deleted.
 const KEPT_SNAPSHOTS: u32 = 2;
 
 impl EtcdCluster<'_> {
     pub(super) async fn snapshot(&mut self, from: &Name) -> Result<(), HostError> {
-        let status = self.status_on(from.as_str())?;
+        let status = self.status_on(&FleetKey::current(from))?;
         // The snapshot has this revision or a later one.
         let (cluster, revision) = (&self.run_config.desired.name, status.revision);
         let name = format!("{cluster}-{}-revision-{revision}", status.version);
         let directory = snapshots(cluster);
-        self.save_snapshot_on(from.as_str(), (&directory, &name), (revision, KEPT_SNAPSHOTS)).await
+        self.save_snapshot_on(
+            &FleetKey::current(from),
+            (&directory, &name),
+            (revision, KEPT_SNAPSHOTS),
+        )
+        .await
     }
 
     /// Saves a snapshot of the member on its own host. The snapshot must have at least `revision`. Only the newest `keep` snapshots stay
     /// in `directory`.
     pub(super) async fn save_snapshot_on(
         &mut self,
-        key: &str,
+        key: &FleetKey,
         (directory, name): (&str, &str),
         (revision, keep): (u64, u32),
     ) -> Result<(), HostError> {
@@ -50,7 +56,7 @@ impl EtcdCluster<'_> {
         });
         if let Some(saved) = saved.await? {
             let path = String::from_utf8_lossy(&saved.path);
-            tracing::info!(host = key, %path, size = saved.size, revision = saved.revision, "saved and verified a snapshot");
+            tracing::info!(host = %key, %path, size = saved.size, revision = saved.revision, "saved and verified a snapshot");
         }
         Ok(())
     }

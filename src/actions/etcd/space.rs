@@ -15,7 +15,7 @@ use super::{EtcdCluster, HostLayout, RunConfig};
 use crate::actions::agent_service::InlineService;
 use crate::actions::etcd_client::SERVER;
 use crate::actions::ownership::{MAINTENANCE, record_name};
-use crate::engine::most_severe;
+use crate::engine::{FleetKey, most_severe};
 
 /// The number of times that each member is asked to compact. The first request waits for the compaction. Each request also commits a
 /// transaction, and bbolt counts a page as free only some commits after its release.
@@ -70,7 +70,7 @@ impl RunConfig {
 
 impl EtcdCluster<'_> {
     /// Installs, updates or removes the defragmentation service on these hosts.
-    pub(super) async fn schedule(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    pub(super) async fn schedule(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         let observations = &self.observations;
         let done = self
             .fleet
@@ -80,7 +80,10 @@ impl EtcdCluster<'_> {
 
     /// Removes the copies that the latest observation found. Their member has answered a read since, which it does not do while it is
     /// defragmented, so none of them is still being written.
-    pub(super) async fn remove_copies(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    pub(super) async fn remove_copies(
+        &mut self,
+        keys: &BTreeSet<FleetKey>,
+    ) -> Result<(), HostError> {
         let observations = &self.observations;
         let done = self.fleet.some(keys, async |key, host| {
             for path in &observations[&key].facts.database_copies {

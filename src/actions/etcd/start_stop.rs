@@ -11,8 +11,8 @@ use tokio::time::timeout;
 
 use super::layout::USER;
 use super::{EtcdCluster, HostObservation};
-use crate::engine::most_severe;
 use crate::engine::poll_until;
+use crate::engine::{FleetKey, most_severe};
 
 /// Maximum wait for a started member to answer. A starting member asks each peer for the hash of its data, and waits 7 s for each peer
 /// that does not answer (etcd's `ReqTimeout` with an election timeout of 1 s).
@@ -24,13 +24,13 @@ impl EtcdCluster<'_> {
     /// never a missed one.
     pub(super) async fn start(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         action: Action,
         version: Option<Version>,
     ) -> Result<(), HostError> {
         let (layouts, desired) = (&self.layouts, &self.run_config.desired);
         let has_data =
-            |key: &String| self.observations.get(key).is_some_and(|it| it.facts.data.is_some());
+            |key: &FleetKey| self.observations.get(key).is_some_and(|it| it.facts.data.is_some());
         // Enabling a unit makes systemd reload, so all hosts do it at once.
         let enabled = self.fleet.some(keys, async |key, host| {
             host.service(Action::Enable, &layouts[&key].unit()).await.map(drop)
@@ -77,7 +77,10 @@ impl EtcdCluster<'_> {
     }
 
     /// Restores the ownership of the data directories to the `etcd` user.
-    pub(super) async fn correct_owner(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    pub(super) async fn correct_owner(
+        &mut self,
+        keys: &BTreeSet<FleetKey>,
+    ) -> Result<(), HostError> {
         let layouts = &self.layouts;
         let done = self.fleet.some(keys, async |key, host| {
             for path in layouts[&key].data_dirs() {
@@ -94,7 +97,7 @@ impl EtcdCluster<'_> {
     /// Stops the members on these hosts with `action`, and disables their units, so that they do not start at boot.
     pub(super) async fn stop(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         action: Action,
     ) -> Result<(), HostError> {
         let layouts = &self.layouts;
@@ -118,8 +121,8 @@ impl EtcdCluster<'_> {
 
     /// Splits the hosts into two batches to stop: first the followers, then the leader. A leader that still sees peers waits for one of
     /// them to take over (etcd's `TryTransferLeadershipOnShutdown`), which peers that are stopping never do.
-    pub(super) fn leader_last(&self, keys: &BTreeSet<String>) -> [BTreeSet<String>; 2] {
-        let is_leading = |key: &String| self.status_on(key).is_ok_and(|it| it.is_leader);
+    pub(super) fn leader_last(&self, keys: &BTreeSet<FleetKey>) -> [BTreeSet<FleetKey>; 2] {
+        let is_leading = |key: &FleetKey| self.status_on(key).is_ok_and(|it| it.is_leader);
         let (leaders, others) = keys.iter().cloned().partition(is_leading);
         [others, leaders]
     }
@@ -127,7 +130,10 @@ impl EtcdCluster<'_> {
 
 /// Splits the hosts into batches to start: members with data one at a time, then all others together. A member with data compares hashes
 /// with its peers before it answers them, so members that start together would wait for each other until they time out.
-fn batches(keys: &BTreeSet<String>, has_data: impl Fn(&String) -> bool) -> Vec<BTreeSet<String>> {
+fn batches(
+    keys: &BTreeSet<FleetKey>,
+    has_data: impl Fn(&FleetKey) -> bool,
+) -> Vec<BTreeSet<FleetKey>> {
     let (one_by_one, at_once): (BTreeSet<_>, BTreeSet<_>) =
         keys.iter().cloned().partition(has_data);
     let batches = one_by_one.into_iter().map(|it| BTreeSet::from([it])).chain([at_once]);
@@ -151,9 +157,10 @@ mod tests {
     #[test]
     fn starts_members_with_data_one_by_one() {
         let check = |keys: &str, with_data: &str, expected: &[&str]| {
-            let keys = keys.chars().map(String::from).collect();
-            let found = batches(&keys, |it| with_data.contains(it));
-            let found: Vec<String> = found.into_iter().map(|it| it.into_iter().collect()).collect();
+            let keys = keys.chars().map(|key| FleetKey::from(&key.to_string())).collect();
+            let found = batches(&keys, |it| with_data.contains(it.as_str()));
+            let found: Vec<String> =
+                found.into_iter().map(|it| it.iter().map(FleetKey::as_str).collect()).collect();
             assert_eq!(found, expected);
         };
         check("abc", "", &["abc"]);

@@ -7,6 +7,7 @@ use clients::etcd::{AlarmType, Api, Credentials, Members};
 use host::{Host, HostError};
 use planner::etcd::MemberId;
 use planner::health::Unusable;
+use planner::name::Name;
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 
@@ -14,7 +15,7 @@ use super::members::{Answer, ask};
 use super::run_config::PEER;
 use crate::actions::etcd_client::{Access, SERVER, certificates, issue};
 use crate::actions::health::first_expiry;
-use crate::engine::{Fleet, chain, unusable};
+use crate::engine::{Fleet, FleetKey, chain, unusable};
 
 /// Lifetime of the client certificate. It is longer than any status query.
 const LIFETIME: Duration = Duration::from_mins(10);
@@ -33,7 +34,7 @@ pub struct Report {
     /// Active alarms, such as "b: NOSPACE".
     pub alarms: Vec<String>,
     /// The status of each configured member, by name.
-    pub members: BTreeMap<String, MemberReport>,
+    pub members: BTreeMap<FleetKey, MemberReport>,
 }
 
 /// The status of one member.
@@ -109,7 +110,7 @@ pub async fn status(fleet: &Fleet, access: &Access, by: Instant) -> Report {
         };
         Ok(seen)
     });
-    let late = |key: &String| {
+    let late = |key: &FleetKey| {
         let trouble = Some("the host did not answer in time".into());
         (key.clone(), Seen { trouble, ..Seen::default() })
     };
@@ -128,7 +129,7 @@ fn unreachable(error: HostError) -> Seen {
 }
 
 async fn observe(
-    key: &str,
+    key: &FleetKey,
     host: &Host,
     access: &Access,
     credentials: &Result<Credentials, String>,
@@ -152,9 +153,9 @@ async fn expires(host: &Host, access: &Access) -> Option<OffsetDateTime> {
 }
 
 /// Lists the alarms that these members report, each with the member that it is about: "b: NOSPACE".
-pub(super) fn alarms<'a>(answers: impl Iterator<Item = (&'a String, &'a Answer)>) -> Vec<String> {
+pub(super) fn alarms<'a>(answers: impl Iterator<Item = (&'a Name, &'a Answer)>) -> Vec<String> {
     let seen = |answer| Seen { reported: Some(reported(answer)), ..Seen::default() };
-    conclude(answers.map(|(key, answer)| (key.clone(), seen(answer))).collect()).alarms
+    conclude(answers.map(|(key, answer)| (FleetKey::current(key), seen(answer))).collect()).alarms
 }
 
 fn reported(answer: &Answer) -> Reported {
@@ -185,7 +186,7 @@ fn reported(answer: &Answer) -> Reported {
     }
 }
 
-fn conclude(seen: BTreeMap<String, Seen>) -> Report {
+fn conclude(seen: BTreeMap<FleetKey, Seen>) -> Report {
     let reported = || seen.values().filter_map(|it| it.reported.as_ref());
     let list = reported().find_map(|it| it.list.clone());
     let has_quorum = list.is_some();
@@ -193,8 +194,8 @@ fn conclude(seen: BTreeMap<String, Seen>) -> Report {
     let name = |id: u64| {
         let here =
             seen.iter().find(|(_, host)| host.reported.as_ref().is_some_and(|it| it.id == id));
-        let listed = || list.iter().find(|it| it.id == id).map(|it| &it.name);
-        here.map(|(key, _)| key).or_else(listed).filter(|it| !it.is_empty()).cloned()
+        let listed = || list.iter().find(|it| it.id == id).map(|it| it.name.clone());
+        here.map(|(key, _)| key.to_string()).or_else(listed).filter(|it| !it.is_empty())
     };
     let leader = reported().find(|it| it.is_leader && it.serves).and_then(|it| name(it.id));
     let alarms: BTreeSet<_> = reported().flat_map(|it| &it.alarms).collect();
@@ -209,10 +210,10 @@ fn conclude(seen: BTreeMap<String, Seen>) -> Report {
         && reported().all(|it| list.iter().any(|other| other.id == it.id))
         && seen.values().all(|it| it.reported.is_some());
     let revision = reported().map(|it| it.revision).max();
-    let member = |(key, host): (String, Seen)| {
+    let member = |(key, host): (FleetKey, Seen)| {
         let listed = list.iter().find(|other| match &host.reported {
             Some(reported) => reported.id == other.id,
-            None => other.name == key,
+            None => other.name == key.as_str(),
         });
         let own = host.reported.as_ref().map(|it| (it.id, it.is_learner));
         let (id, is_learner) = listed.map(|it| (it.id, it.is_learner)).or(own).unzip();
@@ -245,9 +246,9 @@ mod tests {
     }
 
     /// Applies `change` to a healthy cluster of a, b and c, and compares health, quorum, leader, revision and alarms with `expected`.
-    fn check(change: impl Fn(&mut BTreeMap<String, Seen>), expected: &str) -> Report {
+    fn check(change: impl Fn(&mut BTreeMap<FleetKey, Seen>), expected: &str) -> Report {
         let mut seen: BTreeMap<_, _> =
-            [("a", 1), ("b", 2), ("c", 3)].map(|(key, id)| (key.to_owned(), voter(id))).into();
+            [("a", 1), ("b", 2), ("c", 3)].map(|(key, id)| (key.into(), voter(id))).into();
         change(&mut seen);
         let report = conclude(seen);
         let Report { is_healthy, has_quorum, leader, revision, alarms, .. } = &report;
@@ -261,7 +262,7 @@ mod tests {
         report
     }
 
-    fn reported(seen: &mut BTreeMap<String, Seen>, key: &str, change: impl Fn(&mut Reported)) {
+    fn reported(seen: &mut BTreeMap<FleetKey, Seen>, key: &str, change: impl Fn(&mut Reported)) {
         seen.get_mut(key).and_then(|it| it.reported.as_mut()).into_iter().for_each(change);
     }
 
@@ -273,7 +274,7 @@ mod tests {
         assert_eq!(report.members["c"].id, Some(MemberId(3)));
         assert_eq!(report.members["c"].is_learner, Some(false));
         // Two members are unreachable. The third reports only its own status.
-        let alone = |seen: &mut BTreeMap<String, Seen>| {
+        let alone = |seen: &mut BTreeMap<FleetKey, Seen>| {
             (seen.get_mut("b").unwrap().reported, seen.get_mut("c").unwrap().reported) =
                 (None, None);
             reported(seen, "a", |it| (it.serves, it.list) = (false, None));
@@ -281,13 +282,13 @@ mod tests {
         let report = check(alone, "41");
         assert_eq!((report.members["a"].id, report.members["b"].id), (Some(MemberId(1)), None));
         check(BTreeMap::clear, "");
-        let full = |seen: &mut BTreeMap<String, Seen>| {
+        let full = |seen: &mut BTreeMap<FleetKey, Seen>| {
             reported(seen, "a", |it| it.alarms = vec![(3, "NOSPACE")]);
             reported(seen, "b", |it| it.alarms = vec![(3, "NOSPACE"), (9, "CORRUPT")]);
         };
         check(full, "quorum, b leads, 43, c: NOSPACE, 9: CORRUPT");
         // A learner serves, and has no vote.
-        let learner = |seen: &mut BTreeMap<String, Seen>| {
+        let learner = |seen: &mut BTreeMap<FleetKey, Seen>| {
             for key in ["a", "b"] {
                 reported(seen, key, |it| it.list.as_mut().unwrap()[2].is_learner = true);
             }

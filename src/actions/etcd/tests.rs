@@ -91,9 +91,9 @@ async fn reads_in_three_round_trips() {
         let layout =
             HostLayout::new(&run_config.desired, name.clone(), host.clone(), *placement, "")
                 .unwrap();
-        layouts.insert(name.to_string(), layout);
+        layouts.insert(FleetKey::current(name), layout);
         targets.insert(
-            name.to_string(),
+            FleetKey::current(name),
             Target { name: host, transport: Transport::Custom(Arc::new(fake.clone())) },
         );
     }

@@ -10,6 +10,7 @@ use super::host_state::HostState;
 use super::layout::{HostLayout, LOG, SEGMENT};
 use super::observation::HostObservation;
 use super::run_config::RunConfig;
+use crate::engine::FleetKey;
 
 /// Fills in the cluster ID and the member ID from etcd's write-ahead log, if the journal does not know the data of the
 /// host. Returns true in that case. The next write of the journal stores the IDs.
@@ -53,7 +54,7 @@ fn log_directory(layout: &HostLayout) -> String {
 
 /// Marks unrecorded data as left over if another machine has the data of the same member, as after a volume was cloned. Two processes
 /// with one member ID could vote twice.
-pub(super) fn disown_copies(observations: &mut BTreeMap<String, HostObservation>) {
+pub(super) fn disown_copies(observations: &mut BTreeMap<FleetKey, HostObservation>) {
     let unrecorded = observations.iter().filter(|(_, it)| it.is_data_unrecorded);
     for key in unrecorded.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
         let own = &observations[&key].facts;

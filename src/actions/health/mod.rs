@@ -19,6 +19,7 @@ use host::messages::{Disk, FactsRequest};
 use host::{Host, HostError};
 use planner::health::clocks::{self, Offset};
 use planner::health::{Advisory, Expiring, Expiry, Health, Unusable};
+use planner::name::Name;
 use planner::pki::Certificate;
 use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
@@ -27,17 +28,16 @@ use tokio::time::{Instant, timeout_at};
 pub(super) use self::network::{Links, reach};
 pub use self::repair::Repairs;
 pub(super) use self::services::{Checked, Services, retry_until, service};
-use super::is_former;
 use super::ownership::called;
 use crate::engine::record::{Record, view};
-use crate::engine::{Fleet, unusable};
+use crate::engine::{Fleet, FleetKey, unusable};
 
 /// The reason for a host that has accepted the login, but has not finished its check in time.
 const TOO_SLOW: &str = "the host accepted the login, but was too slow to finish its check: look for high load there with `top`";
 
 /// The outcome of the check of one host.
 struct HostCheck<T> {
-    key: String,
+    name: Name,
     result: Result<T, Unusable>,
     /// True if the time ran out after the login. Such a machine is running, so nobody should declare it lost.
     is_slow: bool,
@@ -51,24 +51,24 @@ pub(super) async fn check_hosts<Applied, T, F, A>(
     (kind, name): (&str, &str),
     by: Instant,
     check: F,
-) -> (BTreeMap<String, T>, Health)
+) -> (BTreeMap<Name, T>, Health)
 where
     Applied: DeserializeOwned + Send,
     T: Send,
-    F: Fn(String, Host, Applied) -> A + Sync,
+    F: Fn(Name, Host, Applied) -> A + Sync,
     A: Future<Output = Result<T, HostError>> + Send,
 {
     let (record, check) = (&called(kind, name), &check);
-    let check_host = async |key: String| {
-        let only = BTreeSet::from([key.clone()]);
+    let check_host = async |name: Name| {
+        let only = BTreeSet::from([FleetKey::current(&name)]);
         let has_answered = AtomicBool::new(false);
-        let checked = fleet.observe_some(&only, async |key, host| {
+        let checked = fleet.observe_some(&only, async |_, host| {
             has_answered.store(true, Ordering::Relaxed);
             let request =
                 FactsRequest { disks: vec![AGENT_STATE.into()], ..FactsRequest::default() };
             let (applied, facts) = tokio::try_join!(applied(&host, record), host.facts(request))?;
             match applied {
-                Some(applied) => Ok(Ok((check(key, host, applied).await?, facts))),
+                Some(applied) => Ok(Ok((check(name.clone(), host, applied).await?, facts))),
                 None => Ok(Err(format!("the host has no readable record {record}").into())),
             }
         });
@@ -80,24 +80,26 @@ where
             None if is_slow => Err(TOO_SLOW.into()),
             None => Err("the check did not finish within `timeouts.read`".into()),
         };
-        HostCheck { key, result, is_slow }
+        HostCheck { name, result, is_slow }
     };
-    let keys: Vec<_> = fleet.keys().filter(|it| !is_former(it)).map(str::to_owned).collect();
+    let names: Vec<Name> = fleet.keys().filter_map(FleetKey::as_current).cloned().collect();
     let (mut results, mut clocks, mut health) =
         (BTreeMap::new(), BTreeMap::new(), Health::default());
-    for HostCheck { key, result, is_slow } in join_all(keys.into_iter().map(check_host)).await {
+    for HostCheck { name, result, is_slow } in join_all(names.into_iter().map(check_host)).await {
         let checked = result.map(|(result, facts)| {
-            results.insert(key.clone(), result);
-            clocks.insert(key.clone(), Offset(facts.ahead));
-            health.advisories.extend(facts.disks.iter().filter_map(|disk| unwritable(&key, disk)));
+            results.insert(name.clone(), result);
+            clocks.insert(name.to_string(), Offset(facts.ahead));
+            health
+                .advisories
+                .extend(facts.disks.iter().filter_map(|disk| unwritable(name.as_str(), disk)));
         });
-        if let Some(address) = fleet.ssh_address(&key) {
-            health.topology.addresses.insert(key.clone(), address);
+        if let Some(address) = fleet.ssh_address(&FleetKey::current(&name)) {
+            health.topology.addresses.insert(name.to_string(), address);
             if is_slow {
                 health.topology.reached.insert(address);
             }
         }
-        health.hosts.insert(key, checked);
+        health.hosts.insert(name.to_string(), checked);
     }
     health.advisories.extend(clocks::advisories(&clocks));
     (results, health)
@@ -115,9 +117,9 @@ fn unwritable(host: &str, disk: &Disk) -> Option<Advisory> {
 }
 
 /// Records the addresses at which the next layer uses the hosts.
-pub(super) fn locate(health: &mut Health, servers: &BTreeMap<String, SocketAddr>) {
+pub(super) fn locate(health: &mut Health, servers: &BTreeMap<FleetKey, SocketAddr>) {
     for (key, address) in servers {
-        health.topology.addresses.insert(key.clone(), address.ip());
+        health.topology.addresses.insert(key.to_string(), address.ip());
         health.topology.port = address.port();
     }
 }

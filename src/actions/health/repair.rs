@@ -10,7 +10,7 @@ use planner::health::Service;
 use planner::health::repair::{Step, Unit, next};
 
 use super::service;
-use crate::actions::{Recorded, is_former, record_name, seen};
+use crate::actions::{Recorded, record_name, seen};
 use crate::engine::record::Claim;
 use crate::engine::{Fleet, World};
 
@@ -39,12 +39,12 @@ impl World for Repairs<'_> {
         let answers = self.fleet.each(async |key, host| {
             let records = host.records(&[&record_name(claim)]).await?;
             // On a host that this resource does not own, a unit such as kubelet.service may belong to something else.
-            if is_former(&key) || Recorded::of(&records, claim).record().is_none() {
+            if key.is_former() || Recorded::of(&records, claim).record().is_none() {
                 return Ok(Vec::new());
             }
             let request = FactsRequest { units: units.clone(), ..FactsRequest::default() };
             let facts = host.facts(request).await?;
-            let unit = |name: &String| Unit { host: key.clone(), name: name.clone() };
+            let unit = |name: &String| Unit { host: key.to_string(), name: name.clone() };
             Ok(facts.units.iter().map(|it| (unit(&it.name), service(it))).collect())
         });
         Ok(seen(answers.await).into_values().flatten().collect())

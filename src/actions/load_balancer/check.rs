@@ -9,7 +9,7 @@ use host::messages::{FactsRequest, Unit};
 use host::{Host, HostError};
 use planner::health::{Activity, Fault, Health, Peer, Problem};
 use planner::load_balancer::{Engine, Files, fault, proxy_units};
-use planner::name::ClusterName;
+use planner::name::{ClusterName, Name};
 use tokio::time::{Instant, timeout_at};
 
 use super::applied::Applied;
@@ -50,7 +50,7 @@ pub(in crate::actions) async fn check(fleet: &Fleet, name: &ClusterName, by: Ins
     health.advice.extend(monitor_advice(&nodes));
     for (key, node) in &nodes {
         let up = || node.backends.values().filter(|it| it.is_up && !it.is_drained);
-        health.topology.working.extend(up().next().map(|_| key.clone()));
+        health.topology.working.extend(up().next().map(|_| key.to_string()));
         health.topology.upstream.extend(node.backends.values().map(|it| it.endpoint));
         health.topology.reached.extend(up().map(|it| it.endpoint.ip()));
     }
@@ -71,10 +71,11 @@ pub(in crate::actions) async fn check(fleet: &Fleet, name: &ClusterName, by: Ins
     let up = |node: &Node| node.backends.values().filter(|it| it.is_up && !it.is_drained).count();
     let backends = nodes.values().map(up).max().unwrap_or_default();
     for (key, node) in &nodes {
-        let is_serving = !health.problems.iter().any(|it| it.host == *key && it.fault.is_outage());
+        let is_serving =
+            !health.problems.iter().any(|it| it.host == key.as_str() && it.fault.is_outage());
         reliable = reliable.saturating_sub((is_serving && up(node) < backends).into());
         let faults = backend_faults(&node.backends).into_iter();
-        health.problems.extend(faults.map(|it| Problem::new(key, &node.proxy_unit, it)));
+        health.problems.extend(faults.map(|it| Problem::new(key.as_str(), &node.proxy_unit, it)));
     }
     health.tolerated_failures = reliable.min(backends).saturating_sub(1);
     health
@@ -82,14 +83,14 @@ pub(in crate::actions) async fn check(fleet: &Fleet, name: &ClusterName, by: Ins
 
 /// Checks one node. `silent` has the addresses of the hosts that do not answer the provider.
 async fn check_node(
-    key: &str,
+    key: &Name,
     host: &Host,
     applied: &Applied,
     name: &ClusterName,
     silent: &BTreeSet<IpAddr>,
 ) -> Result<Node, HostError> {
     let request = FactsRequest { units: units(name), ..FactsRequest::default() };
-    let services = Services::read(key, host, request).await?;
+    let services = Services::read(key.as_str(), host, request).await?;
     let recorded = applied.engine();
     // During a change of engine the record is written last, so it may still name the old engine.
     let runs = |it| services.state(&engine_units(it, name)[0]).activity == Activity::Running;
@@ -130,7 +131,7 @@ async fn check_node(
     if virtual_ip.is_some() && proxy.answer.is_some() && is_running && !yields {
         let reason = async || fault(&host.logs(&keepalived, LOG_LINES).await.ok()?);
         let log = retry_until(reason, Option::is_none).await;
-        let problem = Problem::new(key, &keepalived, Fault::VrrpFault);
+        let problem = Problem::new(key.as_str(), &keepalived, Fault::VrrpFault);
         problems.extend(log.is_some().then_some(Problem { log, ..problem }));
     }
     problems.splice(0..0, proxy.problems);
@@ -139,18 +140,22 @@ async fn check_node(
     let outdated =
         services.facts.units.iter().filter(is_packaged).filter(|it| !it.replaced_file.is_empty());
     let pending_restarts = outdated
-        .map(|it| Problem::new(key, &it.name, Fault::RestartPending(it.replaced_file.clone())))
+        .map(|it| {
+            Problem::new(key.as_str(), &it.name, Fault::RestartPending(it.replaced_file.clone()))
+        })
         .collect();
     Ok(Node { problems, pending_restarts, proxy_unit, backends, virtual_ip, monitor_unit, report })
 }
 
 /// Lists the running monitors that cannot talk to each other, the backends that get no new clients, and the proxies that are
 /// nearly full.
-fn monitor_advice(nodes: &BTreeMap<String, Node>) -> Vec<Problem> {
+fn monitor_advice(nodes: &BTreeMap<Name, Node>) -> Vec<Problem> {
     let (mut advice, mut withheld) = (Vec::new(), BTreeSet::new());
     for (key, node) in nodes {
         let Some(report) = &node.report else { continue };
-        let runs = |peer: &String| nodes.get(peer).is_some_and(|it| it.report.is_some());
+        let runs = |peer: &String| {
+            nodes.iter().any(|(name, node)| name.as_str() == peer && node.report.is_some())
+        };
         let silent = report.silent_peers.iter().filter(|it| runs(it.0));
         let silent = silent
             .map(|(peer, detail)| Fault::SilentPeer { peer: peer.clone(), detail: detail.clone() });
@@ -160,9 +165,9 @@ fn monitor_advice(nodes: &BTreeMap<String, Node>) -> Vec<Problem> {
             .iter()
             .filter(|(name, it)| report.withheld.contains(&it.endpoint) && withheld.insert(*name));
         let faults = silent.chain(backends.map(|it| Fault::Withholds(it.0.clone())));
-        advice.extend(faults.map(|it| Problem::new(key, &node.monitor_unit, it)));
+        advice.extend(faults.map(|it| Problem::new(key.as_str(), &node.monitor_unit, it)));
         let load = report.nearly_full.map(Fault::NearlyFull);
-        advice.extend(load.map(|it| Problem::new(key, &node.proxy_unit, it)));
+        advice.extend(load.map(|it| Problem::new(key.as_str(), &node.proxy_unit, it)));
     }
     advice
 }

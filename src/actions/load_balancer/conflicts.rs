@@ -13,8 +13,8 @@ use super::layout::is_in_network;
 use super::perform::keys;
 use super::{Balancer, HostLayout, RunConfig};
 use crate::actions::{Recorded, record_name};
-use crate::engine::most_severe;
 use crate::engine::preflight::{Needs, NetworkNeeds, Port};
+use crate::engine::{FleetKey, most_severe};
 
 /// The time to listen for other virtual routers, which advertise once a second by default.
 pub(super) const LISTEN_TIME: Duration = Duration::from_millis(2500);
@@ -50,13 +50,13 @@ pub fn network_needs(desired: &Desired) -> NetworkNeeds {
     let common = desired.virtual_ip.as_ref().and_then(|it| it.interface.as_ref());
     let interface = |(key, it): (&Name, &Placement)| {
         let named = it.interface.as_ref().or(common)?;
-        Some((key.to_string(), named.to_string()))
+        Some((FleetKey::current(key), named.to_string()))
     };
     // With a `bind_address`, the port is not meant to be reachable at the node's own address.
     let is_reached = desired.bind_address.is_none();
     let port = is_reached.then_some(Port { number: desired.port, is_vital: false });
     NetworkNeeds {
-        hosts: nodes().map(|(key, it)| (key.to_string(), it.address)).collect(),
+        hosts: nodes().map(|(key, it)| (FleetKey::current(key), it.address)).collect(),
         ports: port.into_iter().collect(),
         interfaces: nodes().filter_map(interface).collect(),
         ..NetworkNeeds::default()
@@ -75,7 +75,7 @@ impl Balancer<'_> {
             return Ok(NetworkConflicts::default());
         };
         let limit = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
-        let request = |key: &str| {
+        let request = |key: &FleetKey| {
             let observation = self.observations.get(key).filter(|it| !it.holds())?;
             let address = virtual_ip.address.address();
             // A host with a strict reverse path filter ignores a question from an address of another network.
@@ -93,7 +93,7 @@ impl Balancer<'_> {
         let requests: BTreeMap<_, _> =
             keys(hosts).into_iter().filter_map(|it| Some((it.clone(), request(&it)?))).collect();
         let asked = requests.keys().cloned().collect();
-        let listen = async |key: String, host: Locked| host.listen(requests[&key].clone()).await;
+        let listen = async |key: FleetKey, host: Locked| host.listen(requests[&key].clone()).await;
         let heard: Vec<ListenReply> =
             most_severe(self.fleet.some(&asked, listen).await)?.into_values().collect();
 

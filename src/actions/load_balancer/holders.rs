@@ -11,7 +11,7 @@ use planner::name::ClusterName;
 use super::layout::{is_in_network, keepalived_unit};
 use crate::actions::health::retry_until;
 use crate::actions::seen;
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 
 /// The time for which a node listens for the machines that answer for the address, in milliseconds. Each plan takes that much longer.
 const LISTEN_MILLISECONDS: u32 = 100;
@@ -30,7 +30,7 @@ pub(super) async fn check(
     name: &ClusterName,
     address: IpAddr,
 ) -> Found {
-    let checked = health.hosts_without(|_| false);
+    let checked = health.hosts_without(|_| false).iter().map(FleetKey::from).collect();
     let observe = async || {
         seen(
             fleet
@@ -59,14 +59,14 @@ fn holds(node: &Facts, address: IpAddr) -> bool {
     node.addresses.iter().any(|own| own.address.parse() == Ok(address))
 }
 
-fn holders(nodes: &BTreeMap<String, Facts>, address: IpAddr) -> Vec<String> {
-    nodes.iter().filter(|(_, node)| holds(node, address)).map(|(key, _)| key.clone()).collect()
+fn holders(nodes: &BTreeMap<FleetKey, Facts>, address: IpAddr) -> Vec<String> {
+    nodes.iter().filter(|(_, node)| holds(node, address)).map(|(key, _)| key.to_string()).collect()
 }
 
 /// Lets a standby ask its network for the address, and returns the MAC addresses that answer but belong to none of the `nodes`.
 async fn foreign_holders(
     fleet: &Fleet,
-    nodes: &BTreeMap<String, Facts>,
+    nodes: &BTreeMap<FleetKey, Facts>,
     address: IpAddr,
 ) -> Vec<String> {
     let mut standbys = nodes.iter().filter(|(_, node)| !holds(node, address));

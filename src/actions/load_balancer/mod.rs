@@ -48,8 +48,8 @@ pub use self::observation::HostObservation;
 pub use self::run_config::RunConfig;
 pub use self::status::{NodeReport, Report, status};
 use crate::actions::identity::random_bytes;
-use crate::actions::{is_former, seen, split_answers};
-use crate::engine::{Fleet, World, poll};
+use crate::actions::{seen, split_answers};
+use crate::engine::{Fleet, FleetKey, World, current_hosts, poll};
 
 /// The kind of this resource in host records.
 pub const KIND: &str = "load_balancer";
@@ -75,12 +75,12 @@ pub struct Balancer<'a> {
     fleet: &'a mut Fleet,
     run_config: RunConfig,
     /// The layout of each host, by fleet key.
-    layouts: BTreeMap<String, HostLayout>,
+    layouts: BTreeMap<FleetKey, HostLayout>,
     /// True if the load balancer is being destroyed.
     is_destroying: bool,
-    observations: BTreeMap<String, HostObservation>,
+    observations: BTreeMap<FleetKey, HostObservation>,
     /// The time since which each unresponsive proxy has not responded.
-    unresponsive_since: BTreeMap<String, Instant>,
+    unresponsive_since: BTreeMap<FleetKey, Instant>,
     /// The time since which all proxies have been serving.
     serving_since: Option<Instant>,
     tried: BTreeSet<Name>,
@@ -97,7 +97,7 @@ impl<'a> Balancer<'a> {
     pub fn new(
         fleet: &'a mut Fleet,
         run_config: RunConfig,
-        layouts: BTreeMap<String, HostLayout>,
+        layouts: BTreeMap<FleetKey, HostLayout>,
         is_destroying: bool,
     ) -> Self {
         Self {
@@ -118,7 +118,7 @@ impl<'a> Balancer<'a> {
     }
 
     /// Returns the latest observation of each reachable host, by fleet key.
-    pub fn observations(&self) -> &BTreeMap<String, HostObservation> {
+    pub fn observations(&self) -> &BTreeMap<FleetKey, HostObservation> {
         &self.observations
     }
 
@@ -129,11 +129,11 @@ impl<'a> Balancer<'a> {
 
     /// Returns the nodes whose proxy is running but has no healthy backend.
     pub fn nodes_without_healthy_backend(&self) -> Vec<&str> {
-        let has_none_healthy = |key: &&String| match &self.observations[*key].facts.proxy {
+        let has_none_healthy = |key: &&FleetKey| match &self.observations[*key].facts.proxy {
             Process::Running(running) => !running.backends.values().any(|it| it.is_up),
             _ => false,
         };
-        self.observations.keys().filter(has_none_healthy).map(String::as_str).collect()
+        self.observations.keys().filter(has_none_healthy).map(FleetKey::as_str).collect()
     }
 
     /// Observes all hosts. `new_key` is the key for the monitors, if no host has one yet.
@@ -161,9 +161,10 @@ impl<'a> Balancer<'a> {
             return;
         }
         let layouts = &self.layouts;
-        let wanted = self.observations.iter().filter(|(key, _)| !is_former(key));
+        let wanted = current_hosts(&self.observations);
         let with_keepalived = wanted.filter(|(_, it)| it.facts.runs_keepalived());
-        let with_keepalived: BTreeSet<_> = with_keepalived.map(|(key, _)| key.clone()).collect();
+        let with_keepalived: BTreeSet<_> =
+            with_keepalived.map(|(name, _)| FleetKey::current(name)).collect();
         let asked = self.fleet.some(&with_keepalived, async |key, host| {
             host.logs(&layouts[&key].keepalived_unit(), LOG_LINES).await.map(|it| fault(&it))
         });
@@ -208,16 +209,16 @@ impl<'a> Balancer<'a> {
     }
 
     fn assemble(&self) -> Observed {
-        let node = |key: &str| {
+        let node = |key: &FleetKey| {
             if let Some(observation) = self.observations.get(key) {
                 return Node::Seen(Box::new(observation.facts.clone()));
             }
-            let is_current = self.run_config.last.get(key).copied().unwrap_or_default();
+            let is_current = self.run_config.last.get(key.as_str()).copied().unwrap_or_default();
             Node::Unreachable { is_current }
         };
         let (mut nodes, mut former) = (BTreeMap::new(), BTreeMap::new());
         for (key, layout) in &self.layouts {
-            let map = if is_former(key) { &mut former } else { &mut nodes };
+            let map = if key.is_former() { &mut former } else { &mut nodes };
             map.insert(layout.key.clone(), node(key));
         }
         Observed {
@@ -262,11 +263,11 @@ impl World for Balancer<'_> {
 /// Observes every host for a read, without locking. Returns the observations, and the reason for each host that did not respond.
 pub async fn observe_all(
     fleet: &Fleet,
-    layouts: &BTreeMap<String, HostLayout>,
+    layouts: &BTreeMap<FleetKey, HostLayout>,
     run_config: &RunConfig,
-) -> (BTreeMap<String, HostObservation>, BTreeMap<String, Unusable>) {
+) -> (BTreeMap<FleetKey, HostObservation>, BTreeMap<FleetKey, Unusable>) {
     let observe = |postpones_vrrp_move| {
-        fleet.observe(move |key: String, host| async move {
+        fleet.observe(move |key: FleetKey, host| async move {
             observation::observe(&host, &layouts[&key], run_config, postpones_vrrp_move).await
         })
     };

@@ -23,6 +23,7 @@ use super::run_config::RunConfig;
 use crate::actions::{
     Marker, Recorded, Running as Service, SeenHost, agent_service, record_name, stamp_path,
 };
+use crate::engine::FleetKey;
 
 /// The observed state of a node that answered every request.
 #[derive(Clone, Debug)]
@@ -140,7 +141,7 @@ impl HostObservation {
 /// Returns true if VRRP must stay on the network of the virtual IP for now, where earlier provider versions ran it. A node that
 /// cannot be updated would not hear the others afterwards, and would take the virtual IP.
 pub(super) fn postpones_vrrp_move(
-    observations: &BTreeMap<String, HostObservation>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
     run_config: &RunConfig,
 ) -> bool {
     observations.values().any(|node| node.facts.moves_vrrp)

@@ -7,7 +7,7 @@ use host::{File, Host, HostError};
 use planner::load_balancer::{FileState, Files};
 
 use super::HostObservation;
-use crate::actions::is_former;
+use crate::engine::{FleetKey, current_hosts};
 
 /// Reads a node's settings. Returns `None` if they are missing or damaged.
 pub(super) async fn read(host: &Host, files: &Files) -> Result<Option<Peers>, HostError> {
@@ -26,10 +26,13 @@ pub(super) fn file(peers: &Peers, files: &Files) -> File {
 }
 
 /// Gives the desired settings of all nodes the first key that one of them has, or else `new`, and marks the nodes whose settings differ.
-pub(super) fn share_key(observations: &mut BTreeMap<String, HostObservation>, new: &str) {
-    let current = observations.iter().filter(|(key, it)| !is_former(key) && it.facts.is_ours());
-    let mut keys = current.filter_map(|(_, it)| Some(it.peers.as_ref()?.key.as_str()));
-    let key = keys.find(|it| !it.is_empty()).unwrap_or(new).to_owned();
+pub(super) fn share_key(observations: &mut BTreeMap<FleetKey, HostObservation>, new: &str) {
+    let current = current_hosts(observations).filter(|(_, node)| node.facts.is_ours());
+    let key = current
+        .filter_map(|(_, node)| Some(node.peers.as_ref()?.key.as_str()))
+        .find(|it| !it.is_empty())
+        .unwrap_or(new)
+        .to_owned();
     for observation in observations.values_mut() {
         let Some(wanted) = &mut observation.wanted.peers else { continue };
         wanted.key.clone_from(&key);

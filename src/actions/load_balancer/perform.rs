@@ -19,9 +19,9 @@ use super::observation::HostObservation;
 use super::start::{act, clean_up, install, replace, service, stop};
 use super::{confinement, peers};
 use crate::actions::{
-    Act, former_key, record_name, remove_own_files, remove_service, run_service, write_record,
+    Act, record_name, remove_own_files, remove_service, run_service, write_record,
 };
-use crate::engine::most_severe;
+use crate::engine::{FleetKey, most_severe};
 
 /// The number of log lines to quote when a proxy does not become ready.
 const LOG_LINES: u32 = 8;
@@ -44,7 +44,7 @@ impl Balancer<'_> {
             Step::Record { hosts } => self.record(hosts, true).await,
             Step::Install { hosts } => {
                 let observations = &self.observations;
-                let installed = async |key: String, host: Locked| match observations.get(&key) {
+                let installed = async |key: FleetKey, host: Locked| match observations.get(&key) {
                     Some(it) => install(&host, &it.packages, it.has_nginx).await,
                     None => Ok(()),
                 };
@@ -87,7 +87,7 @@ impl Balancer<'_> {
             }
             Step::StopKeepalived { host } => self.on(host, stop_keepalived).await,
             Step::StopFormerKeepalived { host } => {
-                self.on(&former_key(host), stop_keepalived).await
+                self.on(&FleetKey::former(host), stop_keepalived).await
             }
             Step::RemoveKeepalived { host } => {
                 let remove_keepalived = async |it: LockedNode| {
@@ -100,13 +100,16 @@ impl Balancer<'_> {
                 };
                 self.on(host, remove_keepalived).await
             }
-            Step::Decommission { host } => self.clean(&BTreeSet::from([former_key(host)])).await,
+            Step::Decommission { host } => {
+                self.clean(&BTreeSet::from([FleetKey::former(host)])).await
+            }
             Step::Destroy { hosts } => {
-                let former = hosts.iter().map(former_key);
-                let all = hosts.iter().map(ToString::to_string).chain(former);
+                let former = hosts.iter().map(FleetKey::former);
+                let all = hosts.iter().map(FleetKey::current).chain(former);
                 // Leave hosts alone that this resource does not own.
-                let is_ours =
-                    |key: &String| self.observations.get(key).is_some_and(|it| it.facts.is_ours());
+                let is_ours = |key: &FleetKey| {
+                    self.observations.get(key).is_some_and(|it| it.facts.is_ours())
+                };
                 let ours = all.filter(is_ours).collect();
                 self.clean(&ours).await
             }
@@ -191,7 +194,7 @@ impl Balancer<'_> {
     }
 
     /// Removes the load balancer from these hosts. The record goes last, so that an interrupted run can still identify the owner.
-    async fn clean(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    async fn clean(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         let (layouts, claim) = (&self.layouts, &self.run_config.own.claim);
         let observations = &self.observations;
         let done = self.fleet.some(keys, async |key, host| {
@@ -232,8 +235,8 @@ impl LockedNode {
     }
 }
 
-pub(super) fn keys(hosts: &[Name]) -> BTreeSet<String> {
-    hosts.iter().map(ToString::to_string).collect()
+pub(super) fn keys(hosts: &[Name]) -> BTreeSet<FleetKey> {
+    hosts.iter().map(FleetKey::current).collect()
 }
 
 async fn write(it: &LockedNode) -> Result<(), HostError> {

@@ -16,7 +16,7 @@ use super::applied::Applied;
 use super::proxy_status::answer;
 use crate::actions::{Recorded, record_name};
 use crate::engine::record::Claim;
-use crate::engine::{Fleet, unusable};
+use crate::engine::{Fleet, FleetKey, unusable};
 use clients::haproxy::{Server, Status};
 
 /// The status of a load balancer.
@@ -25,7 +25,7 @@ pub struct Report {
     /// The node that holds the virtual IP.
     pub holder: Option<String>,
     /// The status of each node, by key.
-    pub nodes: BTreeMap<String, NodeReport>,
+    pub nodes: BTreeMap<FleetKey, NodeReport>,
     /// The backends as one serving node sees them, preferably the holder of the virtual IP.
     pub backends: BTreeMap<String, Server>,
 }
@@ -68,7 +68,7 @@ pub async fn status(fleet: &Fleet, name: &ClusterName, id: &str, limit: Duration
         let node = match answer {
             Ok(reported) => {
                 if reported.holds {
-                    report.holder = Some(key.clone());
+                    report.holder = Some(key.to_string());
                 }
                 let serves = reported.status.is_some();
                 let is_better = best.as_ref().is_none_or(|(holds, _)| reported.holds && !holds);

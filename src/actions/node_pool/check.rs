@@ -6,6 +6,7 @@ use host::messages::{self, FactsRequest, file};
 use host::{Host, HostError};
 use planner::control_plane::Endpoint;
 use planner::health::{Fault, Health, Problem};
+use planner::name::Name;
 use planner::node_pool::{api_proxy, paths};
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -63,13 +64,13 @@ pub(in crate::actions) async fn check(fleet: &Fleet, name: &str, by: Instant) ->
     health
 }
 
-async fn check_node(key: &str, host: &Host, applied: &Applied) -> Result<Vec<Problem>, HostError> {
+async fn check_node(key: &Name, host: &Host, applied: &Applied) -> Result<Vec<Problem>, HostError> {
     let request = FactsRequest {
         units: UNITS.map(str::to_owned).into(),
         files: DIRECTORIES.map(|it| format!("{it}/runc").into()).into(),
         ..FactsRequest::default()
     };
-    let services = Services::read(key, host, request).await?;
+    let services = Services::read(key.as_str(), host, request).await?;
     let config = host.read(paths::KUBELET_CONFIG, 0).await?.content;
     let config: Kubelet = serde_json::from_slice(&config).unwrap_or_default();
     let endpoint = async {
@@ -92,14 +93,16 @@ async fn check_node(key: &str, host: &Host, applied: &Applied) -> Result<Vec<Pro
         runtime.answer.is_none() && matches!(it.fault, Fault::RestartLoop | Fault::NoAnswer)
     };
     problems.extend(kubelet.problems.into_iter().filter(|it| !is_consequence(it)));
-    problems.extend(endpoint.map(|it| Problem::new(key, KUBELET, it)));
-    problems.extend(settings.into_iter().map(|it| Problem::new(key, KUBELET, Fault::Sysctl(it))));
+    problems.extend(endpoint.map(|it| Problem::new(key.as_str(), KUBELET, it)));
+    problems.extend(
+        settings.into_iter().map(|it| Problem::new(key.as_str(), KUBELET, Fault::Sysctl(it))),
+    );
     // Users who set `packages` may have chosen an OCI runtime other than runc. A release of runc is in another directory, and the
     // refresh reports it if it is missing.
     let has_release = applied.container_runtime.as_ref().is_some_and(|it| it.version.is_some());
     if applied.packages.is_none() && !has_release && !services.facts.files.iter().any(is_executable)
     {
-        problems.push(Problem::new(key, RUNTIME, Fault::NoRunc));
+        problems.push(Problem::new(key.as_str(), RUNTIME, Fault::NoRunc));
     }
     Ok(problems)
 }

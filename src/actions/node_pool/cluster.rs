@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::{HostObservation, RunConfig};
 use crate::actions::control_plane::Session;
+use crate::engine::FleetKey;
 
 pub(super) const NODES: &str = "/api/v1/nodes";
 /// Maximum number of retries after an update conflict. Kubelets and controllers also write Node objects, especially new ones.
@@ -70,8 +71,8 @@ impl ClusterView {
     pub(super) fn facts(
         &self,
         config: &RunConfig,
-        layouts: &BTreeMap<String, HostSettings>,
-        hosts: &BTreeMap<String, HostObservation>,
+        layouts: &BTreeMap<FleetKey, HostSettings>,
+        hosts: &BTreeMap<FleetKey, HostObservation>,
     ) -> Cluster {
         let own_hosts = hosts.values().filter(|it| it.facts.owner.is_us());
         let machines: BTreeSet<_> = own_hosts.map(|it| &it.facts.machine).collect();

@@ -44,9 +44,9 @@ pub use self::records::pool_records;
 pub use self::sandbox::missing_image_warning;
 use super::control_plane::Session;
 use super::programs::Programs;
-use super::{OwnedResource, is_former, seen, split_answers};
+use super::{OwnedResource, seen, split_answers};
 use crate::actions::services::RUNTIME;
-use crate::engine::{Fleet, Run, World};
+use crate::engine::{Fleet, FleetKey, Run, World, by_spelling};
 
 /// Kind of this resource in host records.
 pub const KIND: &str = "node_pool";
@@ -105,16 +105,16 @@ pub struct Pool<'a> {
     fleet: &'a mut Fleet,
     config: RunConfig,
     /// Settings of each host, by its key in the fleet.
-    layouts: BTreeMap<String, HostSettings>,
+    layouts: BTreeMap<FleetKey, HostSettings>,
     /// True if the pool is being destroyed.
     leaves: bool,
     run: &'a Run,
-    observations: BTreeMap<String, HostObservation>,
+    observations: BTreeMap<FleetKey, HostObservation>,
     cluster: Option<ClusterView>,
     /// Start time of each kubelet that this run has started.
     started: BTreeMap<Name, Instant>,
     /// Result of each host's sandbox test, unless this run has restarted its runtime since.
-    sandboxes: BTreeMap<String, Sandbox>,
+    sandboxes: BTreeMap<FleetKey, Sandbox>,
 }
 
 impl<'a> Pool<'a> {
@@ -122,7 +122,7 @@ impl<'a> Pool<'a> {
     pub fn new(
         fleet: &'a mut Fleet,
         config: RunConfig,
-        layouts: BTreeMap<String, HostSettings>,
+        layouts: BTreeMap<FleetKey, HostSettings>,
         leaves: bool,
         run: &'a Run,
     ) -> Self {
@@ -140,7 +140,7 @@ impl<'a> Pool<'a> {
     }
 
     /// Returns the ID of the pool, and the latest observation of each host that answered.
-    pub fn result(&self) -> (&str, &BTreeMap<String, HostObservation>) {
+    pub fn result(&self) -> (&str, &BTreeMap<FleetKey, HostObservation>) {
         (&self.config.own.id, &self.observations)
     }
 
@@ -161,9 +161,9 @@ impl<'a> Pool<'a> {
                 Health::Starting
             } else {
                 let is_runtime_down = !it.runtime_runs;
-                let mut log = self.log_excerpt(key, KUBELET).await;
+                let mut log = self.log_excerpt(&key.into(), KUBELET).await;
                 if is_runtime_down || blames_runtime(&trouble) || blames_runtime(&log) {
-                    log = format!("{log}\n{}", self.runtime_errors(key).await);
+                    log = format!("{log}\n{}", self.runtime_errors(&key.into()).await);
                 }
                 Health::Failed(format!("{trouble}. {log}"))
             };
@@ -186,7 +186,7 @@ impl<'a> Pool<'a> {
     }
 
     /// Returns the last lines of a service's log, with an introduction.
-    async fn log_excerpt(&mut self, key: &str, unit: &'static str) -> String {
+    async fn log_excerpt(&mut self, key: &FleetKey, unit: &'static str) -> String {
         let log = self.fleet.one(key, async |_, host| host.logs(unit, LOG_LINES).await).await;
         format!(
             "The last lines of `journalctl -u {}` on that host are:\n{}",
@@ -196,7 +196,7 @@ impl<'a> Pool<'a> {
     }
 
     /// Returns the recent errors in containerd's log, or the last lines of that log if it has no errors.
-    async fn runtime_errors(&mut self, key: &str) -> String {
+    async fn runtime_errors(&mut self, key: &FleetKey) -> String {
         let log =
             self.fleet.one(key, async |_, host| host.logs(RUNTIME, RUNTIME_START_LINES).await);
         let errors = last_errors(&log.await.ok().flatten().unwrap_or_default());
@@ -248,7 +248,7 @@ impl World for Pool<'_> {
             .map(|it| it.facts(&self.config, &self.layouts, &self.observations));
         let mut observed = Observed { cluster, ..Observed::default() };
         for (key, layout) in &self.layouts {
-            let map = if is_former(key) { &mut observed.former } else { &mut observed.hosts };
+            let map = if key.is_former() { &mut observed.former } else { &mut observed.hosts };
             map.insert(layout.name.clone(), self.observations.get(key).map(|it| it.facts.clone()));
         }
         Ok(observed)
@@ -270,9 +270,9 @@ impl World for Pool<'_> {
 #[derive(Debug)]
 pub struct Report {
     /// Observations of the hosts that answered.
-    pub observations: BTreeMap<String, HostObservation>,
+    pub observations: BTreeMap<FleetKey, HostObservation>,
     /// The error of each host that did not answer, followed by the status of its Node object.
-    pub unreachable: BTreeMap<String, Unusable>,
+    pub unreachable: BTreeMap<FleetKey, Unusable>,
     /// The differences that an apply would repair.
     pub drift: Vec<Finding>,
     /// The reason why a node is not serving, by node name. Nodes that have drift are left out.
@@ -287,7 +287,7 @@ pub struct Report {
 /// No API server answers.
 pub async fn read(
     fleet: &Fleet,
-    layouts: &BTreeMap<String, HostSettings>,
+    layouts: &BTreeMap<FleetKey, HostSettings>,
     config: &RunConfig,
 ) -> Result<Report, HostError> {
     let cluster = ClusterView::observe(config, false).await?;
@@ -296,7 +296,7 @@ pub async fn read(
     });
     let (observations, mut unreachable) = split_answers(answers.await);
     for (key, why) in &mut unreachable {
-        why.cause.push_str(if cluster.node(key).is_ready() {
+        why.cause.push_str(if cluster.node(key.as_str()).is_ready() {
             ". Its node is still Ready"
         } else {
             ". Its node is not Ready, so Kubernetes reschedules its pods. To replace the host, change its address in `nodes` or remove it from `nodes`"
@@ -317,7 +317,7 @@ pub async fn read(
         .iter()
         .map(|it| Finding::new(format!("{} is missing or outdated", it.0.title())));
     drift.extend(objects);
-    Ok(Report { observations, unreachable, drift, troubles, free_ranges })
+    Ok(Report { observations, unreachable, drift, troubles: by_spelling(troubles), free_ranges })
 }
 
 #[cfg(test)]

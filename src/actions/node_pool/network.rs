@@ -11,9 +11,9 @@ use planner::node_pool::HostSettings;
 use planner::node_pool::firewall::{KUBELET_PORT, commands};
 
 use super::{KUBELET, RunConfig};
-use crate::actions::{former_key, is_former, stamp_path};
-use crate::engine::Fleet;
+use crate::actions::stamp_path;
 use crate::engine::preflight::{BlockedRoutes, NetworkNeeds, Port};
+use crate::engine::{Fleet, FleetKey};
 
 /// The problems that the check has found.
 #[derive(Debug, Default)]
@@ -39,8 +39,8 @@ pub struct ActiveFirewall {
 pub async fn check(
     fleet: &mut Fleet,
     config: &RunConfig,
-    layouts: &BTreeMap<String, HostSettings>,
-    added: &BTreeSet<String>,
+    layouts: &BTreeMap<FleetKey, HostSettings>,
+    added: &BTreeSet<FleetKey>,
 ) -> Problems {
     let new = new_hosts(fleet, layouts, added).await;
     if new.is_empty() {
@@ -58,7 +58,7 @@ pub async fn check(
     let mut active: BTreeMap<Firewall, Vec<String>> = BTreeMap::new();
     for (key, kind) in fleet.firewalls(&new).await {
         if kind != Firewall::Other {
-            active.entry(kind).or_default().push(key);
+            active.entry(kind).or_default().push(key.to_string());
         }
     }
     let mut firewalls = Vec::new();
@@ -77,13 +77,13 @@ pub async fn check(
 
 async fn new_hosts(
     fleet: &mut Fleet,
-    layouts: &BTreeMap<String, HostSettings>,
-    added: &BTreeSet<String>,
-) -> BTreeSet<String> {
-    let has_former = |name: &Name| layouts.contains_key(&former_key(name));
-    let keys: BTreeSet<String> = layouts
+    layouts: &BTreeMap<FleetKey, HostSettings>,
+    added: &BTreeSet<FleetKey>,
+) -> BTreeSet<FleetKey> {
+    let has_former = |name: &Name| layouts.contains_key(&FleetKey::former(name));
+    let keys: BTreeSet<FleetKey> = layouts
         .iter()
-        .filter(|(key, _)| !is_former(key) && !fleet.is_local(key))
+        .filter(|(key, _)| !key.is_former() && !fleet.is_local(key))
         .filter(|(key, layout)| added.contains(*key) || has_former(&layout.name))
         .map(|(key, _)| key.clone())
         .collect();

@@ -18,6 +18,7 @@ use super::records;
 use super::software::{self, Software};
 use super::{KUBELET, RUNTIME, RunConfig, kernel, registries};
 use crate::actions::{Marker, Running, stamp, stamp_path};
+use crate::engine::FleetKey;
 
 /// A file that exists only with cgroup v2.
 const CGROUP_V2: &str = "/sys/fs/cgroup/cgroup.controllers";
@@ -45,7 +46,7 @@ pub struct HostObservation {
 
 impl HostObservation {
     /// Returns the first difference between the node and its configuration.
-    pub(super) fn drift(&self, key: &str, node: Option<&NodeFacts>) -> Option<Finding> {
+    pub(super) fn drift(&self, key: &FleetKey, node: Option<&NodeFacts>) -> Option<Finding> {
         let facts = &self.facts;
         if !facts.owner.is_us() {
             return Some(Finding::not_owned(key, &facts.owner, "the pool"));

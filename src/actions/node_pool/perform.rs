@@ -29,8 +29,8 @@ use super::{
     software, update_node,
 };
 use crate::actions::control_plane::issue;
-use crate::actions::{Act, former_key, run_service, stamp_path, write_record};
-use crate::engine::most_severe;
+use crate::actions::{Act, run_service, stamp_path, write_record};
+use crate::engine::{FleetKey, most_severe};
 
 /// Lifetime of the bootstrap certificate, with which a kubelet requests its own certificate.
 const BOOTSTRAP_LIFETIME: Duration = Duration::from_hours(1);
@@ -44,7 +44,7 @@ impl Pool<'_> {
         let is_former = *action == Action::Clean && !self.leaves;
         let keys: BTreeSet<_> = nodes
             .iter()
-            .map(|it| if is_former { former_key(it) } else { it.to_string() })
+            .map(|it| if is_former { FleetKey::former(it) } else { FleetKey::current(it) })
             .collect();
         let answers = match (action, &self.cluster) {
             (Action::TakeOwnership | Action::Record, _) => {
@@ -103,7 +103,8 @@ impl Pool<'_> {
                 return apply(&config.session, &cluster.changes).await;
             }
             _ => {
-                let done = join_all(keys.iter().map(|it| self.change_node(*action, it))).await;
+                let done =
+                    join_all(keys.iter().map(|it| self.change_node(*action, it.as_str()))).await;
                 keys.into_iter().zip(done).collect()
             }
         };

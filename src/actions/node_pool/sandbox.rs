@@ -9,13 +9,13 @@ use planner::node_pool::runtime_support::is_sandbox_image_error;
 
 use super::drain::pods_on;
 use super::{Pool, RUNTIME};
-use crate::engine::most_severe;
+use crate::engine::{FleetKey, most_severe};
 
 impl Pool<'_> {
     /// Starts a sandbox on each of these hosts, and keeps the results for the following observations.
     pub(super) async fn test_sandboxes(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
     ) -> Result<(), HostError> {
         let uses_systemd = self.config.settings.uses_systemd_cgroups();
         let answers =
@@ -23,9 +23,10 @@ impl Pool<'_> {
         for (key, error) in most_severe(answers)? {
             let result = match error {
                 None => Sandbox::Started,
-                Some(error) if is_sandbox_image_error(&error) => {
-                    Sandbox::NoImage { error, pool_runs_pods: self.runs_pods_besides(&key).await? }
-                }
+                Some(error) if is_sandbox_image_error(&error) => Sandbox::NoImage {
+                    error,
+                    pool_runs_pods: self.runs_pods_besides(key.as_str()).await?,
+                },
                 Some(error) => {
                     let log = self.log_excerpt(&key, RUNTIME).await;
                     Sandbox::Failed(format!("{}. {log}", error.trim_end().trim_end_matches('.')))

@@ -9,14 +9,14 @@ use planner::operation::{LayerName, Role};
 
 use crate::actions::control_plane::{self, Session};
 use crate::actions::{etcd, load_balancer};
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 
 /// A cluster. Each machine has one key: its name in the first resource that lists it.
 #[derive(Debug)]
 pub struct Cluster {
     pub(super) hosts: Arc<Hosts>,
     pub(super) parts: Vec<Part>,
-    pub(super) machines: BTreeMap<String, Target>,
+    pub(super) machines: BTreeMap<FleetKey, Target>,
     /// All machines, for questions. This fleet never takes a lock.
     pub(super) readers: Fleet,
     /// The keys of the machines, in the order in which they were added.
@@ -59,7 +59,7 @@ impl Cluster {
     /// Adds the hosts of `fleet` that the cluster does not have yet, and returns the keys of all its hosts.
     pub fn add_machines(&mut self, fleet: &Fleet) -> BTreeSet<String> {
         let mut keys = BTreeSet::new();
-        for (name, target) in fleet.keys().zip(fleet.targets()) {
+        for (name, target) in fleet.keys().map(FleetKey::as_str).zip(fleet.targets()) {
             let key = match self.key_of(&target) {
                 Some(key) => key.to_owned(),
                 None => self.insert(name, target),
@@ -77,7 +77,7 @@ impl Cluster {
             key.push('_');
         }
         self.order.push(key.clone());
-        self.machines.insert(key.clone(), target);
+        self.machines.insert(FleetKey::from(&key), target);
         key
     }
 
@@ -107,7 +107,7 @@ impl Cluster {
 
     /// Returns true if the machine is a directory of this machine.
     pub fn is_local(&self, key: &str) -> bool {
-        self.readers.is_local(key)
+        self.readers.is_local(&key.into())
     }
 
     /// Lists the layers that an operation on `role` works on, each with its hosts.
@@ -133,8 +133,8 @@ impl Cluster {
         self.parts.iter().flat_map(|part| &part.hosts).cloned().collect()
     }
 
-    pub(super) fn targets(&self, keys: &BTreeSet<String>) -> BTreeMap<String, Target> {
-        let target = |key: &String| Some((key.clone(), self.machines.get(key)?.clone()));
+    pub(super) fn targets(&self, keys: &BTreeSet<String>) -> BTreeMap<FleetKey, Target> {
+        let target = |key: &String| Some((key.into(), self.machines.get(key)?.clone()));
         keys.iter().filter_map(target).collect()
     }
 

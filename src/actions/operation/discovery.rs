@@ -11,6 +11,7 @@ use serde::Deserialize;
 use super::cluster::{Cluster, Part};
 use crate::actions::{control_plane, etcd, load_balancer, seen};
 use crate::engine::record::{Record, view};
+use crate::engine::{FleetKey, by_spelling};
 
 /// The facts from the records that are not part of a [`Cluster`].
 #[derive(Debug, Default)]
@@ -49,9 +50,10 @@ struct Restore {
 
 /// Adds the layers that the machines in `addresses` have recorded. The map has the configured SSH address of each machine, by its key.
 pub async fn discover(cluster: &mut Cluster, addresses: &BTreeMap<String, String>) -> Discovered {
-    let keys = addresses.keys().cloned().collect();
-    let records =
-        seen(cluster.readers.observe_some(&keys, async |_, host| host.records(&[]).await).await);
+    let keys = addresses.keys().map(FleetKey::from).collect();
+    let records = by_spelling(seen(
+        cluster.readers.observe_some(&keys, async |_, host| host.records(&[]).await).await,
+    ));
     let mut found = Discovered::default();
     let mut layers: BTreeMap<(Role, ClusterName), BTreeSet<String>> = BTreeMap::new();
     for (key, stored) in &records {

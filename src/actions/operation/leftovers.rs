@@ -9,7 +9,7 @@ use planner::operation::mark::{Mark, Purpose};
 use super::Cluster;
 use crate::actions::marks::{self, About};
 use crate::actions::seen;
-use crate::engine::{Fleet, most_severe};
+use crate::engine::{Fleet, FleetKey, by_spelling, most_severe};
 
 /// A mark about a leaving machine that an update can clear.
 #[derive(Clone, Debug)]
@@ -30,7 +30,10 @@ pub async fn leftovers(
     instances: &BTreeMap<String, String>,
 ) -> Vec<Leftover> {
     let read = async |keys: BTreeSet<String>| {
-        seen(cluster.readers.observe_some(&keys, async |_, host| marks::read(&host).await).await)
+        let keys = keys.iter().map(FleetKey::from).collect();
+        by_spelling(seen(
+            cluster.readers.observe_some(&keys, async |_, host| marks::read(&host).await).await,
+        ))
     };
     let mut by_location: BTreeMap<String, Leftover> = BTreeMap::new();
     for (key, found) in read(witnesses.clone()).await {
@@ -45,15 +48,15 @@ pub async fn leftovers(
     let mut clearable = Vec::new();
     for (location, mut leftover) in by_location {
         let configured = cluster.machines.iter().find(|(_, target)| target.location() == location);
-        if let Some((key, _)) = configured {
+        if let Some(key) = configured.map(|(key, _)| key.as_str()) {
             let is_replaced =
                 instances.get(key).is_some_and(|id| Some(id) != leftover.mark.instance.as_ref());
-            match read([key.clone()].into()).await.remove(key) {
+            match read([key.to_owned()].into()).await.remove(key) {
                 None if !is_replaced => continue,
                 Some(found)
                     if found.own.as_ref().is_some_and(|own| own.purpose == Purpose::Leaving) =>
                 {
-                    leftover.staying = Some(key.clone());
+                    leftover.staying = Some(key.to_owned());
                 }
                 _ => {}
             }
@@ -71,8 +74,11 @@ pub async fn clear(cluster: &Cluster, leftover: &Leftover) -> Result<(), HostErr
     let mut fleet =
         Fleet::new(Arc::clone(&cluster.hosts), cluster.targets(&leftover.witnesses), marks::LOCK);
     let about = About::Other(&leftover.mark.location);
-    let removed =
-        fleet.some(&leftover.witnesses, async |_, host| marks::remove(&host, about).await).await;
+    let removed = fleet
+        .some(&leftover.witnesses.iter().map(FleetKey::from).collect(), async |_, host| {
+            marks::remove(&host, about).await
+        })
+        .await;
     fleet.release().await;
     most_severe(removed).map(drop)
 }

@@ -9,7 +9,7 @@ use host::{Host, HostError, Locked};
 use super::{Cluster, Operation};
 use crate::actions::ownership::MAINTENANCE;
 use crate::actions::{backup, node_pool, seen};
-use crate::engine::{ClusterLock, Fleet, LockWait, Run, Stopped};
+use crate::engine::{ClusterLock, Fleet, FleetKey, LockWait, Run, Stopped};
 
 /// The locks of one operation.
 pub(super) struct Locks<'a> {
@@ -93,8 +93,12 @@ impl<'a> Locks<'a> {
 
 /// Takes the locks of all node pools and backups on these hosts, or none of them. Hosts that do not answer are skipped.
 async fn lock_resources(cluster: &Cluster, hosts: &BTreeSet<String>) -> Result<Vec<Locked>, Busy> {
-    let answers =
-        cluster.readers.observe_some(hosts, async |_, host| try_lock_all(&host).await).await;
+    let answers = cluster
+        .readers
+        .observe_some(&hosts.iter().map(FleetKey::from).collect(), async |_, host| {
+            try_lock_all(&host).await
+        })
+        .await;
     let mut locks = Vec::new();
     let mut first_busy = None;
     for attempt in seen(answers).into_values().flatten() {

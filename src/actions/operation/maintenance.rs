@@ -25,7 +25,7 @@ use crate::actions::host_state::Journal;
 use crate::actions::ownership::MAINTENANCE;
 use crate::actions::{marks, split_answers};
 use crate::engine::record::Claim;
-use crate::engine::{Fleet, MAINTENANCE_UNIT as UNIT, Run, World, poll};
+use crate::engine::{Fleet, MAINTENANCE_UNIT as UNIT, Run, World, by_spelling, poll};
 
 /// The end of the command's unit, which keeps package tools from asking a question or interrupting the command.
 ///
@@ -129,7 +129,7 @@ impl<'a> Maintenance<'a> {
         let cluster = self.cluster;
         let request = self.request;
         let answers = self.fleet.each(async |key, host| {
-            let seen = request.observe(cluster, &key, &host).await?;
+            let seen = request.observe(cluster, key.as_str(), &host).await?;
             Ok(match seen.phase {
                 Phase::Begun | Phase::Maintained if !seen.runs => {
                     !matches!(timeout(RESUME_LIMIT, start(&host, &seen)).await, Ok(Ok(())))
@@ -140,7 +140,7 @@ impl<'a> Maintenance<'a> {
         let answers = answers.await.into_iter();
         answers
             .filter(|(_, is_stopped)| matches!(is_stopped, Ok(true)))
-            .map(|(key, _)| key)
+            .map(|(key, _)| key.to_string())
             .collect()
     }
 
@@ -297,10 +297,12 @@ impl World for Maintenance<'_> {
     async fn observe(&mut self) -> Result<Observed, HostError> {
         let cluster = self.cluster;
         let request = self.request;
-        let answers =
-            self.fleet.each(async |key, host| request.observe(cluster, &key, &host).await).await;
+        let answers = self
+            .fleet
+            .each(async |key, host| request.observe(cluster, key.as_str(), &host).await)
+            .await;
         let (observations, unreachable) = split_answers(answers);
-        self.observations = observations;
+        self.observations = by_spelling(observations);
         self.nodes = Nodes::list(cluster).await;
         let trouble = if unreachable.is_empty() {
             self.trouble().await

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::cluster::{Cluster, Part};
 use super::view::View;
 use super::{units, unobserved};
-use crate::engine::{Fleet, World};
+use crate::engine::{Fleet, FleetKey, World};
 
 /// The longest wait for a cluster that is not ready at the start, for example because an apply has just restarted a service.
 pub(super) const FIRST_PATIENCE: Duration = Duration::from_secs(10);
@@ -70,7 +70,9 @@ impl World for Rolling<'_> {
 
     async fn observe(&mut self) -> Result<Observed, HostError> {
         // A step whose answer was lost has ended when its host can be locked again.
-        self.fleet.some(&self.part.hosts, async |_, _| Ok(())).await;
+        self.fleet
+            .some(&self.part.hosts.iter().map(FleetKey::from).collect(), async |_, _| Ok(()))
+            .await;
         let view = View::observe(self.cluster).await;
         let mut shortages = BTreeMap::new();
         if self.work == Work::Defragment {

@@ -14,7 +14,7 @@ use super::view::View;
 use super::{Cluster, Outcome};
 use crate::actions::backup::{RunConfig, backups_of, settings_path};
 use crate::actions::local_file::NewFile;
-use crate::engine::{Fleet, Run, Stopped, chain};
+use crate::engine::{Fleet, FleetKey, Run, Stopped, chain};
 
 /// The directory of a host through which a snapshot passes on its way from an object store to this machine.
 const STAGING: &str = "/var/lib/ha/snapshot-copy";
@@ -80,7 +80,7 @@ pub(super) async fn take(
             }
         };
         outcome.steps.push(step);
-        let snapshot = outcome.snapshot.insert(taken.describe(&key));
+        let snapshot = outcome.snapshot.insert(taken.describe(key.as_str()));
         if let Some(path) = &request.output {
             let step = format!("copy the snapshot to {}", path.display());
             run.progress.report(&step);
@@ -102,13 +102,13 @@ async fn choose_backup(
     cluster: &Cluster,
     wanted: Option<&str>,
     fleet: &Fleet,
-) -> Result<(String, Vec<String>), Stopped> {
+) -> Result<(String, Vec<FleetKey>), Stopped> {
     let refused = |refusal: Refusal| Stopped::Refused(Box::new(refusal));
     let parts = cluster.subjects(Some(Role::Etcd));
     let part = parts.first().ok_or_else(|| refused(Refusal::NoHostAnswers))?;
     let prefix = RunConfig::called(part.name.as_str(), "");
     let backups = backups_of(fleet, part.name.as_str()).await.map_err(Stopped::StateUnknown)?;
-    let by_name: BTreeMap<&str, &Vec<String>> = backups
+    let by_name: BTreeMap<&str, &Vec<FleetKey>> = backups
         .iter()
         .map(|(title, hosts)| (title.strip_prefix(&prefix).unwrap_or(title), hosts))
         .collect();
@@ -119,8 +119,10 @@ async fn choose_backup(
         return Err(refused(Refusal::WhichBackup { layer: part.title(), found }));
     };
     let view = View::observe(cluster).await;
-    let is_reliable = |host: &String| {
-        view.layers.iter().any(|layer| layer.name == part.title() && layer.reliable.contains(host))
+    let is_reliable = |host: &FleetKey| {
+        view.layers
+            .iter()
+            .any(|layer| layer.name == part.title() && layer.reliable.contains(host.as_str()))
     };
     let mut hosts = (*hosts).clone();
     hosts.sort_by_key(|host| !is_reliable(host));

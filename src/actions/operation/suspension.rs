@@ -25,7 +25,7 @@ use super::view::View;
 use super::{Cluster, units, unobserved};
 use crate::actions::marks::{self, About};
 use crate::actions::{backup, node_pool, seen};
-use crate::engine::{Fleet, Run, World, most_severe};
+use crate::engine::{Fleet, FleetKey, Run, World, by_spelling, most_severe};
 
 /// The pool's own cordon is used, so that the pool counts the node as unavailable, and uncordons the machine that replaces it.
 const DRAINER: Drainer = Drainer::Pool;
@@ -171,7 +171,7 @@ impl<'a> Suspension<'a> {
         if servers.is_empty() {
             return false;
         }
-        let others = view.hosts.keys().cloned().collect();
+        let others = view.hosts.keys().map(FleetKey::from).collect();
         let dialled =
             self.cluster.readers.observe_some(&others, async |_, host| host.dial(servers).await);
         let dialled = seen(dialled.await);
@@ -199,8 +199,8 @@ impl<'a> Suspension<'a> {
                 seen.units.iter().filter(was_enabled).map(|unit| unit.name.clone()).collect();
         }
         // A member that is down does not report its address.
-        mark.addresses.extend(self.cluster.readers.ssh_address(key));
-        let witnesses = self.witnesses(&latest.view, key).into_iter().cloned().collect();
+        mark.addresses.extend(self.cluster.readers.ssh_address(&key.into()));
+        let witnesses = self.witnesses(&latest.view, key).into_iter().map(FleetKey::from).collect();
         let about = About::Other(&mark.location);
         most_severe(
             self.fleet
@@ -218,7 +218,7 @@ impl<'a> Suspension<'a> {
     async fn unmark(&mut self, latest: &Latest, key: &str) -> Result<(), HostError> {
         self.fleet.one(key, async |_, host| marks::remove(&host, About::Itself).await).await?;
         let location = self.cluster.machines[key].location();
-        let witnesses = self.witnesses(&latest.view, key).into_iter().cloned().collect();
+        let witnesses = self.witnesses(&latest.view, key).into_iter().map(FleetKey::from).collect();
         let removed = self
             .fleet
             .some(&witnesses, async |_, host| marks::remove(&host, About::Other(&location)).await);
@@ -271,12 +271,12 @@ impl World for Suspension<'_> {
     async fn observe(&mut self) -> Result<Observed, HostError> {
         let cluster = self.cluster;
         let is_returning = matches!(self.goal, Goal::Back);
-        let keys = self.hosts.iter().map(|departure| departure.host.clone()).collect();
-        let hosts = self
-            .fleet
-            .some(&keys, async |key, host| observe_host(cluster, &key, &host, is_returning).await);
+        let keys = self.hosts.iter().map(|departure| FleetKey::from(&departure.host)).collect();
+        let hosts = self.fleet.some(&keys, async |key, host| {
+            observe_host(cluster, key.as_str(), &host, is_returning).await
+        });
         let (hosts, view) = tokio::join!(hosts, View::observe(cluster));
-        let hosts = seen(hosts);
+        let hosts = by_spelling(seen(hosts));
         let has_nodes = hosts.values().any(|seen| seen.is_node)
             || self.hosts.iter().any(|it| it.node.is_some());
         let nodes = if has_nodes { Nodes::list(cluster).await } else { Nodes::default() };

@@ -14,7 +14,7 @@ use crate::actions::control_plane::probe::{ReadyServer, ready_server};
 use crate::actions::etcd::probe::Member;
 use crate::actions::load_balancer::probe::{Proxy, proxy};
 use crate::actions::{marks, seen};
-use crate::engine::chain;
+use crate::engine::{FleetKey, by_spelling, chain};
 
 /// The state of a cluster.
 #[derive(Debug)]
@@ -49,18 +49,18 @@ enum Service {
 impl View {
     /// Asks all hosts of the layers.
     pub(super) async fn observe(cluster: &Cluster) -> Self {
-        let keys = cluster.layer_hosts();
+        let keys = cluster.layer_hosts().iter().map(FleetKey::from).collect();
         let answers = cluster
             .readers
-            .observe_some(&keys, async |key, host| ask_host(cluster, &key, &host).await);
-        let hosts = seen(answers.await);
+            .observe_some(&keys, async |key, host| ask_host(cluster, key.as_str(), &host).await);
+        let hosts = by_spelling(seen(answers.await));
 
         let witnessed = agreed(&hosts.values().map(|host| &host.marks).collect::<Vec<_>>());
         let is_suspended = |key: &String| match hosts.get(key) {
             Some(host) => host.marks.own.is_some(),
             None => witnessed.iter().any(|mark| mark.location == cluster.machines[key].location()),
         };
-        let suspended = keys.into_iter().filter(is_suspended).collect();
+        let suspended = cluster.layer_hosts().into_iter().filter(is_suspended).collect();
         let mut view = Self { layers: Vec::new(), hosts, suspended };
         view.layers =
             cluster.parts.iter().enumerate().map(|(at, part)| view.judge(at, part)).collect();

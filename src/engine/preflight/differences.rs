@@ -9,6 +9,7 @@ use planner::load_balancer::Network;
 use planner::name::List;
 
 use super::network::NetworkNeeds;
+use crate::engine::FleetKey;
 
 /// A network setting that differs between hosts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -57,13 +58,13 @@ impl<T: fmt::Display> fmt::Display for Groups<'_, T> {
 /// Returns the differences in DNS results and MTUs among the hosts' replies.
 pub(super) fn differences(
     needs: &NetworkNeeds,
-    seen: &BTreeMap<String, CheckNetworkReply>,
+    seen: &BTreeMap<FleetKey, CheckNetworkReply>,
 ) -> Vec<Difference> {
     let names = needs.names.iter().filter_map(|it| name(it, seen));
     names.chain(mtus(needs, seen)).collect()
 }
 
-fn name(name: &str, seen: &BTreeMap<String, CheckNetworkReply>) -> Option<Difference> {
+fn name(name: &str, seen: &BTreeMap<FleetKey, CheckNetworkReply>) -> Option<Difference> {
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (host, reply) in seen {
         let Some(resolved) = reply.names.iter().find(|it| it.name == name) else { continue };
@@ -77,7 +78,7 @@ fn name(name: &str, seen: &BTreeMap<String, CheckNetworkReply>) -> Option<Differ
             all if all.iter().all(is_own) => continue,
             all => format!("to {}", List(all)),
         };
-        found.entry(to).or_default().push(host.clone());
+        found.entry(to).or_default().push(host.to_string());
     }
     (1 < found.len()).then(|| Difference::Name { name: name.to_owned(), found })
 }
@@ -90,8 +91,8 @@ struct Link<'a> {
 }
 
 /// Compares MTUs within each subnet. Different subnets may differ, because the routers between them report oversized packets.
-fn mtus(needs: &NetworkNeeds, seen: &BTreeMap<String, CheckNetworkReply>) -> Vec<Difference> {
-    let links = seen.iter().filter_map(|(host, reply)| link(needs, host, reply));
+fn mtus(needs: &NetworkNeeds, seen: &BTreeMap<FleetKey, CheckNetworkReply>) -> Vec<Difference> {
+    let links = seen.iter().filter_map(|(host, reply)| link(needs, host.as_str(), reply));
     let mut links: Vec<_> = links.collect();
     let mut differences = Vec::new();
     while let Some(network) = links.first().map(|it| it.network) {
@@ -141,7 +142,7 @@ mod tests {
             let words: [&str; 5] = host.split(' ').collect::<Vec<_>>().try_into().unwrap();
             let [key, own, interface, mtu, leads] = words;
             let (address, prefix) = own.split_once('/').unwrap();
-            needs.hosts.insert(key.to_owned(), address.parse().unwrap());
+            needs.hosts.insert(key.into(), address.parse().unwrap());
             let own = InterfaceAddress {
                 interface: interface.to_owned(),
                 address: address.to_owned(),
@@ -164,9 +165,9 @@ mod tests {
                 names: vec![resolved],
                 ..CheckNetworkReply::default()
             };
-            seen.insert(key.to_owned(), reply);
+            seen.insert(key.into(), reply);
         }
-        let interfaces = interfaces.iter().map(|(key, it)| ((*key).to_owned(), (*it).to_owned()));
+        let interfaces = interfaces.iter().map(|(key, it)| ((*key).into(), (*it).to_owned()));
         needs.interfaces = interfaces.collect();
         let found: Vec<_> = differences(&needs, &seen).iter().map(ToString::to_string).collect();
         assert_eq!(found, expected, "{hosts:?}");

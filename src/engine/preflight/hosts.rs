@@ -8,7 +8,7 @@ use host::{Facts, HostError, HostName, Locked};
 use planner::health::clocks::{Offset, check_for_certificates};
 use planner::host::RENEW_IDENTITY;
 
-use crate::engine::{Fleet, Stopped, most_severe};
+use crate::engine::{Fleet, FleetKey, Stopped, by_spelling, most_severe};
 
 /// The requirements that one host must meet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -140,11 +140,11 @@ impl Fleet {
     /// error.
     pub async fn preflight<F, A>(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         needs: F,
     ) -> Result<(), Stopped>
     where
-        F: Fn(String, Locked) -> A + Sync,
+        F: Fn(FleetKey, Locked) -> A + Sync,
         A: Future<Output = Result<Needs, HostError>> + Send,
     {
         let needs = &needs;
@@ -177,22 +177,24 @@ impl Fleet {
     /// Fails if two clocks are too far apart, or if a host does not answer.
     pub async fn check_clocks(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         called: &HostName,
     ) -> Result<(), HostError> {
         let asked = self.some(keys, async |_, host| {
             Ok(Offset(host.facts(FactsRequest::default()).await?.ahead))
         });
-        check_for_certificates(&most_severe(asked.await)?).map_err(|it| HostError::Failed {
-            host: called.clone(),
-            call: "issue certificates".to_owned(),
-            reason: it.to_string(),
+        check_for_certificates(&by_spelling(most_severe(asked.await)?)).map_err(|it| {
+            HostError::Failed {
+                host: called.clone(),
+                call: "issue certificates".to_owned(),
+                reason: it.to_string(),
+            }
         })
     }
 }
 
 /// Returns every failed check, each with the key of its host. Only the observed hosts in `hosts` are checked.
-fn unsuitable(hosts: &BTreeMap<String, (Facts, Needs)>) -> Vec<(String, PreflightError)> {
+fn unsuitable(hosts: &BTreeMap<FleetKey, (Facts, Needs)>) -> Vec<(FleetKey, PreflightError)> {
     let mut machines = BTreeMap::new();
     let mut found = Vec::new();
     for (key, (facts, needs)) in hosts {
@@ -202,7 +204,7 @@ fn unsuitable(hosts: &BTreeMap<String, (Facts, Needs)>) -> Vec<(String, Prefligh
         }
         if facts.machine_id.is_empty() {
             report(PreflightError::NoMachine);
-        } else if let Some(other) = machines.insert(facts.machine_id.clone(), key.clone()) {
+        } else if let Some(other) = machines.insert(facts.machine_id.clone(), key.to_string()) {
             report(PreflightError::SameMachine(other));
         }
         if needs.certificates && Offset(facts.ahead).breaks_certificates() {
@@ -290,8 +292,8 @@ mod tests {
         let facts = Facts::new(facts.clone(), ahead);
         let other = Facts::new(host("m0"), 0);
         let hosts = BTreeMap::from([
-            ("a".to_owned(), (other, Needs::default())),
-            ("b".to_owned(), (facts, needs.clone())),
+            ("a".into(), (other, Needs::default())),
+            ("b".into(), (facts, needs.clone())),
         ]);
         let found: Vec<_> =
             unsuitable(&hosts).into_iter().map(|(key, it)| format!("{key}: {it}")).collect();

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::differences::{Difference, differences};
 use super::routes::{BlockedRoutes, Route, closed, lacks_address};
-use crate::engine::{Answers, Fleet, chain};
+use crate::engine::{Answers, Fleet, FleetKey, chain};
 
 /// Timeout of a probe, in milliseconds. The kernel retransmits a SYN after 1 s and after 3 s, so two lost packets are tolerated.
 const PROBE_TIMEOUT_MS: u32 = 4000;
@@ -29,7 +29,7 @@ const UFW: &str = "/etc/ufw/ufw.conf";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkNeeds {
     /// The address at which the other hosts reach each host, by the host's key.
-    pub hosts: BTreeMap<String, IpAddr>,
+    pub hosts: BTreeMap<FleetKey, IpAddr>,
     /// The ports that the services on each host listen on.
     pub ports: Vec<Port>,
     /// External servers that every host uses, by display name. A host must reach at least one of them.
@@ -37,7 +37,7 @@ pub struct NetworkNeeds {
     /// DNS names that must resolve to the same addresses on all hosts.
     pub names: Vec<String>,
     /// The interface whose MTU is compared, by the host's key. The default is the interface that has the host's address.
-    pub interfaces: BTreeMap<String, String>,
+    pub interfaces: BTreeMap<FleetKey, String>,
 }
 
 /// A TCP port that hosts must reach on each other.
@@ -64,7 +64,7 @@ impl Fleet {
     pub async fn check_network(
         &mut self,
         needs: &NetworkNeeds,
-        new: &BTreeSet<String>,
+        new: &BTreeSet<FleetKey>,
     ) -> NetworkErrors {
         if !needs.hosts.keys().any(|it| new.contains(it)) {
             return NetworkErrors::default();
@@ -76,7 +76,7 @@ impl Fleet {
         needs.hosts.retain(|key, _| seen.contains_key(key));
         let routes = needs.routes(new);
         let keys = routes.keys().cloned().collect();
-        let probe = async |key: String, host: Locked| dial(&host, &routes[&key]).await;
+        let probe = async |key: FleetKey, host: Locked| dial(&host, &routes[&key]).await;
         let dialled = answered(self.some(&keys, probe).await);
         drop(ports);
 
@@ -109,7 +109,7 @@ impl Fleet {
     }
 
     /// Returns the active firewall of each host in `keys` that answers.
-    pub async fn firewalls(&mut self, keys: &BTreeSet<String>) -> BTreeMap<String, Firewall> {
+    pub async fn firewalls(&mut self, keys: &BTreeSet<FleetKey>) -> BTreeMap<FleetKey, Firewall> {
         answered(self.some(keys, async |_, host: Locked| firewall(&host).await).await)
     }
 
@@ -118,8 +118,8 @@ impl Fleet {
     async fn open_ports(
         &mut self,
         needs: &NetworkNeeds,
-        new: &BTreeSet<String>,
-    ) -> (BTreeMap<String, CheckNetworkReply>, Vec<OpenPorts>) {
+        new: &BTreeSet<FleetKey>,
+    ) -> (BTreeMap<FleetKey, CheckNetworkReply>, Vec<OpenPorts>) {
         for waited in 0..ADDRESS_WAIT_SECONDS {
             let (seen, ports) = self.try_open_ports(needs, new).await;
             let Some((host, _)) = seen.iter().find(|it| lacks_address(it.1)) else {
@@ -137,10 +137,10 @@ impl Fleet {
     async fn try_open_ports(
         &mut self,
         needs: &NetworkNeeds,
-        new: &BTreeSet<String>,
-    ) -> (BTreeMap<String, CheckNetworkReply>, Vec<OpenPorts>) {
-        let keys: BTreeSet<String> = needs.hosts.keys().cloned().collect();
-        let open = async |key: String, host: Locked| {
+        new: &BTreeSet<FleetKey>,
+    ) -> (BTreeMap<FleetKey, CheckNetworkReply>, Vec<OpenPorts>) {
+        let keys: BTreeSet<FleetKey> = needs.hosts.keys().cloned().collect();
+        let open = async |key: FleetKey, host: Locked| {
             let ports = if new.contains(&key) { needs.sockets(&key) } else { Vec::new() };
             let names = needs.names.clone();
             let request = CheckNetworkRequest {
@@ -173,18 +173,18 @@ async fn dial(host: &Host, routes: &[Route]) -> Result<Vec<Dialled>, HostError> 
 
 impl NetworkNeeds {
     /// Returns the socket addresses that the services of the host `key` listen on.
-    fn sockets(&self, key: &str) -> Vec<String> {
+    fn sockets(&self, key: &FleetKey) -> Vec<String> {
         let Some(address) = self.hosts.get(key) else { return Vec::new() };
         self.ports.iter().map(|it| SocketAddr::new(*address, it.number).to_string()).collect()
     }
 }
 
 /// Returns the successful results and logs the failures. A host that cannot be checked does not fail the preflight.
-fn answered<T>(answers: Answers<T>) -> BTreeMap<String, T> {
-    let one = |(key, answer): (String, Result<T, HostError>)| match answer {
+fn answered<T>(answers: Answers<T>) -> BTreeMap<FleetKey, T> {
+    let one = |(key, answer): (FleetKey, Result<T, HostError>)| match answer {
         Ok(answer) => Some((key, answer)),
         Err(error) => {
-            tracing::warn!(host = key, error = %chain(&error), "could not run the network check on the host");
+            tracing::warn!(host = %key, error = %chain(&error), "could not run the network check on the host");
             None
         }
     };

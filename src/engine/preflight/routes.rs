@@ -11,6 +11,7 @@ use planner::host::Firewall;
 use planner::name::List;
 
 use super::network::NetworkNeeds;
+use crate::engine::FleetKey;
 
 /// A destination that a host must be able to connect to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +39,7 @@ pub struct BlockedRoutes {
     rows: Vec<Row>,
     strays: Vec<Stray>,
     /// The active firewall of each destination host, by the host's key.
-    pub(super) firewalls: BTreeMap<String, Firewall>,
+    pub(super) firewalls: BTreeMap<FleetKey, Firewall>,
 }
 
 /// A table row: the hosts that got the same error when connecting to one address.
@@ -79,8 +80,8 @@ struct Stray {
 impl NetworkNeeds {
     /// Returns the connections to probe, by the key of the source host. An existing host probes the new hosts; a new host probes all
     /// other hosts and the external servers.
-    pub(super) fn routes(&self, new: &BTreeSet<String>) -> BTreeMap<String, Vec<Route>> {
-        let mut routes: BTreeMap<String, Vec<Route>> = BTreeMap::new();
+    pub(super) fn routes(&self, new: &BTreeSet<FleetKey>) -> BTreeMap<FleetKey, Vec<Route>> {
+        let mut routes: BTreeMap<FleetKey, Vec<Route>> = BTreeMap::new();
         for from in self.hosts.keys() {
             let is_new = new.contains(from);
             let mut add = |to: &str, at, need| {
@@ -92,7 +93,7 @@ impl NetworkNeeds {
                 }
                 for port in &self.ports {
                     let need = if port.is_vital { Need::Vital } else { Need::Useful };
-                    add(to, SocketAddr::new(*address, port.number), need);
+                    add(to.as_str(), SocketAddr::new(*address, port.number), need);
                 }
             }
             for (to, at) in self.servers.iter().filter(|_| is_new) {
@@ -109,7 +110,7 @@ impl NetworkNeeds {
             for port in &self.ports {
                 let need = if port.is_vital { Need::Vital } else { Need::Useful };
                 routes.push(Route {
-                    to: to.clone(),
+                    to: to.to_string(),
                     at: SocketAddr::new(*address, port.number),
                     need,
                 });
@@ -119,8 +120,8 @@ impl NetworkNeeds {
     }
 
     /// Returns the socket addresses that the agents opened for this check.
-    fn opened(&self, seen: &BTreeMap<String, CheckNetworkReply>) -> BTreeSet<SocketAddr> {
-        let of_host = |(key, reply): (&String, &CheckNetworkReply)| {
+    fn opened(&self, seen: &BTreeMap<FleetKey, CheckNetworkReply>) -> BTreeSet<SocketAddr> {
+        let of_host = |(key, reply): (&FleetKey, &CheckNetworkReply)| {
             let address = self.hosts.get(key).copied();
             let ports = self.ports.iter().zip(&reply.ports);
             let open = ports.filter(|(_, it)| it.state() == State::Open);
@@ -130,15 +131,15 @@ impl NetworkNeeds {
         seen.iter().flat_map(of_host).collect()
     }
 
-    fn strays(&self, seen: &BTreeMap<String, CheckNetworkReply>) -> Vec<Stray> {
-        let stray = |(key, reply): (&String, &CheckNetworkReply)| {
+    fn strays(&self, seen: &BTreeMap<FleetKey, CheckNetworkReply>) -> Vec<Stray> {
+        let stray = |(key, reply): (&FleetKey, &CheckNetworkReply)| {
             let address = *self.hosts.get(key).filter(|_| lacks_address(reply))?;
             let own = reply.addresses.iter().filter_map(|it| it.address.parse().ok());
             let is_other = |it: &IpAddr| {
                 let is_near = matches!(it, IpAddr::V6(it) if it.is_unicast_link_local());
                 it.is_ipv4() == address.is_ipv4() && !it.is_loopback() && !is_near
             };
-            Some(Stray { host: key.clone(), address, own: own.filter(is_other).collect() })
+            Some(Stray { host: key.to_string(), address, own: own.filter(is_other).collect() })
         };
         seen.iter().filter_map(stray).collect()
     }
@@ -153,9 +154,9 @@ pub(super) fn lacks_address(reply: &CheckNetworkReply) -> bool {
 /// there is no problem.
 pub(super) fn closed(
     needs: &NetworkNeeds,
-    routes: &BTreeMap<String, Vec<Route>>,
-    seen: &BTreeMap<String, CheckNetworkReply>,
-    dialled: &BTreeMap<String, Vec<Dialled>>,
+    routes: &BTreeMap<FleetKey, Vec<Route>>,
+    seen: &BTreeMap<FleetKey, CheckNetworkReply>,
+    dialled: &BTreeMap<FleetKey, Vec<Dialled>>,
 ) -> Option<BlockedRoutes> {
     let (opened, strays) = (needs.opened(seen), needs.strays(seen));
     let mut is_vital = !strays.is_empty();
@@ -177,7 +178,9 @@ pub(super) fn closed(
                 }
             }
             if let Some(fault) = fault {
-                rows.entry((route.to.as_str(), route.at, fault)).or_default().push(from.clone());
+                rows.entry((route.to.as_str(), route.at, fault))
+                    .or_default()
+                    .push(from.to_string());
             }
         }
         is_vital |= 0 < servers && servers == closed_servers;
@@ -204,8 +207,8 @@ fn fault(found: &Dialled, is_open: bool) -> Option<Fault> {
 
 impl BlockedRoutes {
     /// Returns the names of the destinations that could not be reached.
-    pub(super) fn targets(&self) -> BTreeSet<String> {
-        self.rows.iter().map(|it| it.to.clone()).collect()
+    pub(super) fn targets(&self) -> BTreeSet<FleetKey> {
+        self.rows.iter().map(|row| FleetKey::from(&row.to)).collect()
     }
 
     fn table(&self) -> String {
@@ -307,7 +310,7 @@ mod tests {
         let port = |number, is_vital| Port { number, is_vital };
         let server = |it: u8| (format!("etcd {it}"), SocketAddr::from(([10, 0, 1, it], 2379)));
         NetworkNeeds {
-            hosts: hosts.map(|(key, at)| ((*key).to_owned(), [10, 0, 0, at].into())).collect(),
+            hosts: hosts.map(|(key, at)| ((*key).into(), [10, 0, 0, at].into())).collect(),
             ports: vec![port(2380, true), port(2381, false)],
             servers: [1, 2].map(server).into(),
             ..NetworkNeeds::default()
@@ -316,11 +319,11 @@ mod tests {
 
     /// Evaluates simulated probes. Each of `faults`, such as "a 10.0.0.2:2380 refused", is a failed probe; all other probes succeed.
     fn find(new: &[&str], stray: &str, faults: &[&str]) -> Option<BlockedRoutes> {
-        let new: BTreeSet<String> = new.iter().map(|it| (*it).to_owned()).collect();
+        let new: BTreeSet<FleetKey> = new.iter().map(|it| (*it).into()).collect();
         let needs = needs();
-        let opened = |key: &String| {
+        let opened = |key: &FleetKey| {
             let state = match key {
-                key if key == stray => State::NoAddress,
+                key if key.as_str() == stray => State::NoAddress,
                 key if new.contains(key) => State::Open,
                 _ => State::InUse,
             };
@@ -334,7 +337,7 @@ mod tests {
         };
         let seen = needs.hosts.keys().map(opened).collect();
         let routes = needs.routes(&new);
-        let dial = |(from, routes): (&String, &Vec<Route>)| {
+        let dial = |(from, routes): (&FleetKey, &Vec<Route>)| {
             let one = |route: &Route| {
                 let begin = format!("{from} {} ", route.at);
                 let fault = faults.iter().find_map(|it| it.strip_prefix(&begin));
@@ -359,7 +362,7 @@ mod tests {
     #[test]
     fn tries_routes_of_new_hosts() {
         let count = |new: &[&str]| {
-            let new = new.iter().map(|it| (*it).to_owned()).collect();
+            let new = new.iter().map(|it| (*it).into()).collect();
             let routes = needs().routes(&new);
             routes.into_iter().map(|(key, it)| format!("{key}{}", it.len())).collect::<Vec<_>>()
         };
@@ -406,7 +409,7 @@ mod tests {
         ];
         let mut closed = find(&NEW, "", &faults).unwrap();
         let firewalls = [("a", Firewall::Other), ("b", Firewall::Firewalld), ("c", Firewall::Ufw)];
-        closed.firewalls = firewalls.map(|(key, it)| (key.to_owned(), it)).into();
+        closed.firewalls = firewalls.map(|(key, it)| (key.into(), it)).into();
         let expected = "Hosts cannot reach each other:
 
   from  to      address        result

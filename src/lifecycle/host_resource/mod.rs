@@ -43,7 +43,7 @@ use crate::actions::OwnedResource;
 use crate::actions::layer::Layer;
 use crate::attributes::hosts::{self, HostConfig, is_one_machine};
 use crate::engine::record::Record;
-use crate::engine::{ApprovedChanges, Fleet, Run, Stopped};
+use crate::engine::{ApprovedChanges, Fleet, FleetKey, Run, Stopped};
 use crate::lifecycle::fleet::{RunInputs, RunResult};
 use crate::lifecycle::import::{HostResourceIdentity, ImportTarget};
 use crate::lifecycle::recorded_config;
@@ -332,12 +332,12 @@ pub(crate) type ResultOf<R> =
 pub(crate) struct Job<'a, R: HostResource> {
     pub(crate) client: &'a Client,
     pub(crate) run_config: R::RunConfig,
-    pub(crate) layouts: BTreeMap<String, R::HostLayout>,
+    pub(crate) layouts: BTreeMap<FleetKey, R::HostLayout>,
     pub(crate) extra: R::Extra,
     /// The state of the resource if the run is to destroy it. `None` for a create or an update.
     pub(crate) destroyed: Option<&'a R::Model>,
     /// The keys of the newly added hosts and of the replaced machines. They may still be booting, so the run waits for them.
-    pub(crate) awaited: &'a BTreeSet<String>,
+    pub(crate) awaited: &'a BTreeSet<FleetKey>,
     pub(crate) run: &'a Run,
 }
 

@@ -9,7 +9,7 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use super::{HostResource, OnHosts};
 use crate::actions::{holders, record_name, seen};
 use crate::engine::record::Record;
-use crate::engine::{Answers, Fleet};
+use crate::engine::{Answers, Fleet, FleetKey};
 use crate::lifecycle::fleet::fleet;
 use crate::provider::{Client, Unresolved};
 
@@ -62,7 +62,7 @@ pub(super) async fn compare_with_others<R: HostResource>(
     other_records_warning(&others.keys().collect::<Vec<_>>()).into()
 }
 
-pub(crate) fn other_records_warning(hosts: &[&String]) -> Diagnostic {
+pub(crate) fn other_records_warning(hosts: &[&FleetKey]) -> Diagnostic {
     let detail = format!(
         "The configuration that is recorded on {} differs from the imported one.",
         List(hosts)

@@ -15,6 +15,7 @@ use super::runs::with_witnesses;
 use super::{HostResource, OnHosts};
 use crate::actions::layer::Layer;
 use crate::attributes::hosts::HostConfig;
+use crate::engine::FleetKey;
 use crate::lifecycle::fleet::fleet;
 use crate::lifecycle::recorded_config::{self, value_of};
 use crate::provider::inventory::KEEPS_SNAPSHOTS;
@@ -49,7 +50,8 @@ pub(super) async fn refresh<R: HostResource>(
                 None => check(R::health_layer(client, &state)).await.unwrap_or_default(),
             };
             let advice = advice(&object, &health);
-            R::common(&mut private).unreachable = refreshed.unchecked.keys().cloned().collect();
+            R::common(&mut private).unreachable =
+                refreshed.unchecked.keys().map(FleetKey::to_string).collect();
             R::common(&mut private).suspended = health.out_of_service();
             let (findings, warnings) = report(&object, refreshed, health);
             *R::drift(&mut state) = Value::Known(findings.lines());
@@ -107,7 +109,7 @@ pub(super) fn update_inventory<R: HostResource>(
     client: &Client,
     id: &str,
     state: &R::Model,
-    host_keys: &BTreeMap<String, String>,
+    host_keys: &BTreeMap<FleetKey, String>,
 ) {
     let Some(inventory) = &client.inventory else { return };
     let attributes = state.encode_object();

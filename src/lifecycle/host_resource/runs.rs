@@ -12,8 +12,8 @@ use super::private::approved;
 use super::{HostResource, InputsOf, Job, OnHosts, ResultOf, unfinished};
 use crate::actions::health::Repairs;
 use crate::actions::layer::Layer;
-use crate::actions::{former_key, marks};
-use crate::engine::{ClusterLock, Fleet, Run, Stopped, chain, converge};
+use crate::actions::marks;
+use crate::engine::{ClusterLock, Fleet, FleetKey, Run, Stopped, chain, converge};
 use crate::lifecycle::fleet::{RunInputs, RunResult, await_new_machines, locked, new_members};
 use crate::provider::{Client, Unresolved};
 use crate::reports::explain::run;
@@ -35,10 +35,10 @@ pub(super) async fn apply_plan<R: HostResource>(
     let lock = prior.and_then(|_| cluster_lock::<R>(client, &inputs));
     let run = Run { lock, ..run(context, approved::<R>(private.clone(), prior, planned)) };
     let lost = lost_hosts::<R>(prior, planned).into_iter().filter_map(|it| it.parse::<Name>().ok());
-    for target in lost.filter_map(|it| inputs.targets.get(&former_key(&it))) {
+    for target in lost.filter_map(|it| inputs.targets.get(&FleetKey::former(&it))) {
         client.hosts.expect_lost(target);
     }
-    let replaced = new_machines::<R>(prior, planned);
+    let replaced = new_machines::<R>(prior, planned).iter().map(FleetKey::from).collect();
     let unusable = await_new_machines(client, &inputs.targets, &replaced, &run).await;
     if !unusable.is_empty() {
         let stopped = Stopped::NewMachinesUnusable(unusable.keys().cloned().collect());
@@ -63,7 +63,7 @@ pub(super) async fn run_locked<R: HostResource>(
     inputs: InputsOf<R>,
     destroyed: Option<&R::Model>,
     repairs: Option<Layer>,
-    awaited: &BTreeSet<String>,
+    awaited: &BTreeSet<FleetKey>,
     run: &Run,
 ) -> ResultOf<R> {
     let RunInputs { run_config, layouts, targets, locations, extra } = inputs;

@@ -6,7 +6,7 @@ use std::error::Error;
 use tfplugin::value::Value;
 
 use super::{HostResource, ResultOf};
-use crate::engine::Stopped;
+use crate::engine::{FleetKey, Stopped};
 
 /// Implements [`HostResource::stopped_by_unreachable_hosts`]. `is_about_missing_host` recognises the refusals that an unreachable host causes. `is_blank`
 /// recognises a host without any trace of the resource, which must therefore be a different machine than before.
@@ -17,8 +17,8 @@ pub(crate) fn stopped_by_unreachable_hosts<R: HostResource, Refusal: Error + 'st
     is_blank: impl Fn(&R::HostObservation) -> bool,
 ) -> bool {
     let refusal = run_result.stopped.as_ref().and_then(Stopped::refusal);
-    let was_there = |key: &String| R::hosts(before).any(|it| it.key == key);
-    let is_other = |(key, observation): (&String, &R::HostObservation)| {
+    let was_there = |key: &FleetKey| R::hosts(before).any(|it| it.key == key.as_str());
+    let is_other = |(key, observation): (&FleetKey, &R::HostObservation)| {
         was_there(key) && is_blank(observation)
     };
     refusal.is_some_and(is_about_missing_host) && !run_result.observations.iter().any(is_other)

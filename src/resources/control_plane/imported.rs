@@ -7,11 +7,12 @@ use tfplugin::value::Value;
 use super::model::{ControlPlaneModel, complete};
 use crate::actions::ca_rotation::Rotation;
 use crate::actions::control_plane::HostObservation;
+use crate::engine::FleetKey;
 
 /// Copies the CA certificates and the signing request from the hosts into the state, because an import cannot determine them.
 pub(super) fn learn(
     state: &mut ControlPlaneModel,
-    observations: &BTreeMap<String, HostObservation>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
 ) {
     if state.ca_certificate.is_null()
         && let Some(ca) =

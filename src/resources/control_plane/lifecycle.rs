@@ -29,7 +29,7 @@ use crate::attributes::control_plane_access;
 use crate::attributes::etcd_access;
 use crate::attributes::hosts::HostConfig;
 use crate::attributes::programs::programs;
-use crate::engine::{Fleet, Stopped};
+use crate::engine::{Fleet, FleetKey, Stopped};
 use crate::lifecycle::fleet::{HostSet, RunInputs, combined_warning};
 use crate::lifecycle::host_resource::CommonPrivate;
 use crate::lifecycle::host_resource::instances::replaces_etcd_machine;
@@ -239,7 +239,7 @@ impl HostResource for ControlPlane {
         let (destroyed, desired) = (destroyed.is_some(), run_config.desired.clone());
         let mut network = None;
         if !destroyed {
-            let offered = async |key: String, _| Ok(needs(&layouts[&key]));
+            let offered = async |key: FleetKey, _| Ok(needs(&layouts[&key]));
             fleet.preflight(awaited, offered).await?;
             let needs = network_needs(&run_config);
             let of = (&run_config.own, &layouts);

@@ -7,7 +7,7 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 
 use super::model::{ControlPlaneModel, NodeModel, name, nodes};
 use super::{ControlPlane, PrivateState, postponement, recovery, remember, spec};
-use crate::actions::former_key;
+use crate::engine::FleetKey;
 use crate::lifecycle::host_resource::instances::record_instance;
 use crate::lifecycle::host_resource::{ResultOf, join, uncleaned_host_warnings};
 use crate::lifecycle::recorded_config::applied;
@@ -67,7 +67,8 @@ pub(super) fn private_state(
     private.common.host_key_pins.retain(hosts);
     // Keep the entry of a node's former host until a run has completed.
     let is_over = run_result.stopped.is_none();
-    let had = |key: &str, it: &str| name(key).is_some_and(|key| former_key(&key) == it);
+    let had =
+        |key: &str, it: &str| name(key).is_some_and(|key| FleetKey::former(&key).as_str() == it);
     private.bare.retain(|it| all().any(|(key, _)| key == it));
     private.unreachable.retain(|it| all().any(|(key, _)| key == it));
     private.last.retain(|it, _| all().any(|(key, _)| key == it || !is_over && had(key, it)));

@@ -17,16 +17,16 @@ use tfplugin::path::Path;
 
 use super::model::{ControlPlaneModel, NodeModel, name, nodes};
 use super::{ControlPlane, PrivateState};
+use crate::actions::SeenHost as _;
 use crate::actions::control_plane::HostObservation;
-use crate::actions::{SeenHost as _, former_key, is_former};
-use crate::engine::steps_of;
+use crate::engine::{FleetKey, current_hosts, steps_of};
 use crate::lifecycle::fleet::RunResult;
 use crate::lifecycle::host_resource::ResultOf;
 use crate::lifecycle::recorded_config::applied;
 use crate::reports::explain::refused;
 
 /// The observations of a run or a refresh, by fleet key.
-type Observations = BTreeMap<String, HostObservation>;
+type Observations = BTreeMap<FleetKey, HostObservation>;
 
 /// The restarts and removals that the last apply has postponed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,9 +124,9 @@ pub(super) fn remember(
         return;
     }
     private.remaining.is_postponed = true;
-    let staying = || observations.iter().filter(|it| !is_former(it.0));
+    let staying = || current_hosts(observations);
     let remains = |key: &str| {
-        name(key).and_then(|it| observations.get(&former_key(&it))).is_some_and(|former| {
+        name(key).and_then(|it| observations.get(&FleetKey::former(&it))).is_some_and(|former| {
             former.is_ours() && !staying().any(|it| it.1.machine() == former.machine())
         })
     };
@@ -135,7 +135,7 @@ pub(super) fn remember(
         private.begun.add(key.clone(), entry);
         private.remaining.removals.insert(key);
     }
-    let restarts = staying().map(|(key, it)| (key.clone(), outdated(it, desired)));
+    let restarts = staying().map(|(key, it)| (key.to_string(), outdated(it, desired)));
     private.remaining.restarts = restarts.filter(|it| !it.1.is_empty()).collect();
 }
 

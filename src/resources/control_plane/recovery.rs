@@ -14,6 +14,7 @@ use super::model::{ControlPlaneModel, nodes};
 use super::rotations::generations;
 use super::{ControlPlane, PrivateState, migration, spec};
 use crate::actions::control_plane::{HostObservation, LastApplied, Recovery, RecoveryError};
+use crate::engine::FleetKey;
 use crate::lifecycle::host_resource::instances::gone_machines;
 use crate::provider::{Client, Unknown, Unresolved};
 
@@ -80,7 +81,7 @@ pub(super) fn plan_bundle(
 /// keys and none has a bundle, because otherwise the state may hold the last copy.
 pub(super) fn read_bundle(
     state: &mut ControlPlaneModel,
-    observations: &BTreeMap<String, HostObservation>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
     are_all: bool,
 ) {
     let bundles: Vec<_> = observations.values().map(HostObservation::stored_bundle).collect();
@@ -126,14 +127,14 @@ fn take_bundle(state: &mut ControlPlaneModel, bundles: &[&StoredBundle], are_all
 /// Remembers which nodes have answered, and which of them have no keys.
 pub(super) fn remember_keys(
     private: &mut PrivateState,
-    observations: &BTreeMap<String, HostObservation>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
 ) {
     for (key, observation) in observations {
-        private.unreachable.remove(key);
+        private.unreachable.remove(key.as_str());
         if observation.has_keys() {
-            private.bare.remove(key);
+            private.bare.remove(key.as_str());
         } else {
-            private.bare.insert(key.clone());
+            private.bare.insert(key.to_string());
         }
     }
 }

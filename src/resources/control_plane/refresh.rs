@@ -3,8 +3,7 @@
 use super::model::ControlPlaneModel;
 use super::{ControlPlane, PrivateState, authentication, cluster, imported, recovery, remember};
 use crate::actions::control_plane::{Access, binding_drift, drift, observe_all, retired_ca_drift};
-use crate::actions::is_former;
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 use crate::lifecycle::fleet::RunInputs;
 use crate::lifecycle::host_resource::InputsOf;
 use crate::reports::health::Refreshed;
@@ -21,7 +20,7 @@ pub(super) async fn refresh(
         ca: state.ca_certificate.or_default(),
         nodes: layouts
             .iter()
-            .filter(|(key, _)| !is_former(key))
+            .filter(|(key, _)| !key.is_former())
             .map(|(key, layout)| (key.clone(), run_config.desired.socket(layout.placement)))
             .collect(),
     };
@@ -32,9 +31,9 @@ pub(super) async fn refresh(
     );
     let retired = retired_ca_drift(fleet, &run_config, &layouts, &observations).await;
     let left = private.begun.drift(&mut observations);
-    layouts.retain(|key, _| !is_former(key));
-    unchecked.retain(|key, _| !is_former(key));
-    private.unreachable.extend(unchecked.keys().cloned());
+    layouts.retain(|key, _| !key.is_former());
+    unchecked.retain(|key, _| !key.is_former());
+    private.unreachable.extend(unchecked.keys().map(FleetKey::to_string));
     remember(private, &observations, &locations);
     private.remaining.refresh(&run_config.desired, &observations);
     let left = left.into_iter().map(|it| private.remaining.explain(it));

@@ -18,6 +18,7 @@ use crate::actions::backup::backups_of;
 use crate::actions::control_plane::{Usage, usage};
 use crate::attributes::control_plane_access;
 use crate::attributes::etcd_access;
+use crate::engine::FleetKey;
 use crate::lifecycle::host_resource::{OnHosts, is_edited};
 use crate::provider::Client;
 
@@ -144,7 +145,7 @@ pub(super) async fn preview(
     let usage = async {
         let (access, fleet) =
             control_plane_access::open(&prior.access, &Path::root("access"), client).ok()?;
-        let silent = fleet.keys().map(str::to_owned).collect();
+        let silent = fleet.keys().map(FleetKey::to_string).collect();
         let found = timeout(TIMEOUT, usage(&fleet, &access)).await;
         let mut found = found.unwrap_or(Usage { silent, ..Usage::default() });
         // On the way back, the apply plans again when the restore has stopped the API servers.

@@ -24,7 +24,7 @@ use crate::actions::backup::{
 use crate::actions::layer::Layer;
 use crate::attributes::etcd_access;
 use crate::attributes::hosts::{HostConfig, check_connections, cluster_address, is_machine_known};
-use crate::engine::{Fleet, Stopped, converge, plan_lines};
+use crate::engine::{Fleet, FleetKey, Stopped, converge, plan_lines};
 use crate::lifecycle::fleet::{HostSet, RunInputs};
 use crate::lifecycle::host_resource::CommonPrivate;
 use crate::lifecycle::host_resource::forecast::expected_failure;
@@ -164,12 +164,12 @@ impl HostResource for EtcdBackup {
         let mut found: Vec<_> =
             seen.flat_map(|(layout, observation)| observation.drift(layout, &run_config)).collect();
         let failures = observations.iter().filter_map(|(key, it)| Some((key, it.drill_failure()?)));
-        found.extend(failures.map(|(key, failure)| drift::drill_failure(key, failure)));
+        found.extend(failures.map(|(key, failure)| drift::drill_failure(key.as_str(), failure)));
         found.extend(drift::drift(state, &stored, now()));
         pin_host_keys(private, &observations, &locations);
         private.missing_disks = observations
             .iter()
-            .filter_map(|(key, it)| Some((key.clone(), it.missing_disk()?)))
+            .filter_map(|(key, it)| Some((key.to_string(), it.missing_disk()?)))
             .collect();
         let mut warnings = Diagnostics::new();
         if let Destination::Store(store) = &run_config.into {
@@ -311,7 +311,7 @@ type Member<'a> = (&'a String, &'a Value<HostModel>, (usize, &'a Value<String>, 
 
 pub(super) fn pin_host_keys(
     private: &mut PrivateState,
-    observations: &BTreeMap<String, HostObservation>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
     locations: &Locations,
 ) {
     for (key, observation) in observations {

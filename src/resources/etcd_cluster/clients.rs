@@ -38,7 +38,7 @@ pub(super) async fn preview(
     let RunInputs { mut run_config, layouts, mut targets, .. } =
         EtcdCluster::resolve(client, prior, None, private, &id).ok()?;
     run_config.clients_trust_new_ca = planned.clients_trust_new_ca.or_default();
-    targets.retain(|key, _| !private.common.unreachable.contains(key));
+    targets.retain(|key, _| !private.common.unreachable.contains(key.as_str()));
     let (hosts, failures) = (fleet(client, targets, &run_config.own), Failures::default());
     let connect = |it: &Consumer| restore::consumer_fleet(it, client, &failures);
     let error = async {

@@ -14,7 +14,6 @@ use super::doomed::Doomed;
 use super::model::EtcdClusterModel;
 use super::{EtcdCluster, PrivateState, access, restore, spec};
 use crate::actions::etcd::Inspection;
-use crate::actions::is_former;
 use crate::lifecycle::fleet::{RunInputs, fleet};
 use crate::lifecycle::host_resource::{HostResource as _, InputsOf, OnHosts};
 use crate::provider::Client;
@@ -99,11 +98,13 @@ pub(super) async fn preview(
     }
     let mut inputs =
         EtcdCluster::resolve(client, prior, None, private, &prior.id.or_default()).ok()?;
-    inputs.targets.retain(|key, _| !is_former(key) && !private.common.unreachable.contains(key));
+    inputs
+        .targets
+        .retain(|key, _| !key.is_former() && !private.common.unreachable.contains(key.as_str()));
     let all = inputs.targets.clone();
     let dispute = timeout(COMPARISON_TIMEOUT, async {
         // The doomed machines are asked only if necessary, because the plan inside the apply would wait for them in vain.
-        inputs.targets.retain(|key, _| !doomed.gone.contains(key));
+        inputs.targets.retain(|key, _| !doomed.gone.contains(key.as_str()));
         let has_copies = inspect(client, &inputs, (prior, private)).await.has_copies().await;
         if !has_copies || doomed.are_destroyed(client, &all, &inputs.run_config).await {
             return Vec::new();

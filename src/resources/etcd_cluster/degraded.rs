@@ -7,6 +7,7 @@ use planner::health::Finding;
 use serde::{Deserialize, Serialize};
 
 use crate::actions::etcd::HostObservation;
+use crate::engine::FleetKey;
 
 /// The degraded members, by key.
 pub(super) type Found = BTreeMap<String, DegradedMember>;
@@ -41,19 +42,19 @@ impl DegradedMember {
 /// Returns the degraded members. Unobserved hosts keep their entries from `before`. Keys that `is_member` rejects are dropped.
 pub(super) fn found(
     before: &Found,
-    observations: &BTreeMap<String, HostObservation>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
     (corrupt, damaged): (&BTreeSet<MemberId>, &BTreeSet<String>),
     is_member: impl Fn(&str) -> bool,
 ) -> Found {
-    let degraded = |(key, observation): (&String, &HostObservation)| {
+    let degraded = |(key, observation): (&FleetKey, &HostObservation)| {
         let is_corrupt = corrupt.iter().any(|member| observation.holds(*member));
         let degraded = match () {
             () if observation.is_blank() => DegradedMember::Blank,
             () if is_corrupt => DegradedMember::Corrupt,
-            () if damaged.contains(key) => DegradedMember::Damaged,
+            () if damaged.contains(key.as_str()) => DegradedMember::Damaged,
             () => return None,
         };
-        Some((key.clone(), degraded))
+        Some((key.to_string(), degraded))
     };
     let unobserved = before.iter().filter(|(key, _)| !observations.contains_key(*key));
     let unobserved = unobserved.map(|(key, degraded)| (key.clone(), *degraded));

@@ -11,6 +11,7 @@ use super::restore::LOOKUP_TIMEOUT;
 use super::{EtcdCluster, PrivateState, replacement};
 use crate::actions::etcd::RunConfig;
 use crate::actions::{Recorded, record_name};
+use crate::engine::FleetKey;
 use crate::lifecycle::fleet::fleet;
 use crate::lifecycle::host_resource::instances::{gone_machines, leaving_machines};
 use crate::provider::Client;
@@ -56,19 +57,21 @@ impl Doomed {
     pub(super) async fn are_destroyed(
         &self,
         client: &Client,
-        targets: &BTreeMap<String, Target>,
+        targets: &BTreeMap<FleetKey, Target>,
         run_config: &RunConfig,
     ) -> bool {
         if !self.are_successors_known || self.seen.is_empty() {
             return false;
         }
         let mut targets = targets.clone();
-        targets.retain(|key, _| self.seen.contains(key));
+        targets.retain(|key, _| self.seen.contains(key.as_str()));
         let hosts = fleet(client, targets, &run_config.own);
         let claim = &run_config.own.claim;
         let unchanged = hosts.first(async |key, host| {
             let records = host.records(&[&record_name(claim)]).await?;
-            if self.with_data.contains(&key) && Recorded::of(&records, claim).record().is_none() {
+            if self.with_data.contains(key.as_str())
+                && Recorded::of(&records, claim).record().is_none()
+            {
                 let source = "another machine has its address".into();
                 return Err(HostError::Unreachable { host: host.name().clone(), source });
             }

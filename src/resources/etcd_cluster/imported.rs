@@ -8,11 +8,12 @@ use tfplugin::value::Value;
 use super::model::{EtcdClusterModel, complete};
 use crate::actions::ca_rotation::Rotation;
 use crate::actions::etcd::HostObservation;
+use crate::engine::FleetKey;
 
 /// Fills in the attributes that an import leaves null, and updates the CA attributes from the hosts.
 pub(super) fn fill_from_hosts(
     state: &mut EtcdClusterModel,
-    observations: &BTreeMap<String, HostObservation>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
 ) {
     let ours = || observations.values().filter(|it| it.is_ours());
     if state.ca_certificate.is_null()

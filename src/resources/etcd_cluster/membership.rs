@@ -10,7 +10,7 @@ use planner::health::Finding;
 use serde::{Deserialize, Serialize};
 
 use crate::actions::etcd::HostObservation;
-use crate::actions::{former_key, is_former};
+use crate::engine::FleetKey;
 
 /// The member list, by member id. It is empty if the cluster has exactly one voter for each key in the state, and no other member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ impl Entry {
 
     /// Returns true if an interrupted apply set up this member on a host that the state does not name.
     fn is_begun(&self) -> bool {
-        self.held_by.as_deref().is_some_and(is_former)
+        self.held_by.as_ref().is_some_and(|key| FleetKey::from(key).is_former())
     }
 
     fn label(&self, id: u64) -> String {
@@ -50,7 +50,7 @@ impl Listed {
     /// Builds the list from an observation. `keys` are the keys of `members` in the state.
     pub(super) fn found(
         cluster: &Cluster,
-        observations: &BTreeMap<String, HostObservation>,
+        observations: &BTreeMap<FleetKey, HostObservation>,
         keys: &[&str],
     ) -> Self {
         let entry = |it: &Member| {
@@ -63,7 +63,7 @@ impl Listed {
                 is_learner: it.is_learner,
                 is_elsewhere: held_by.is_none()
                     && observations.get(&it.name).is_some_and(|host| host.holds_other(it.id)),
-                held_by,
+                held_by: held_by.as_ref().map(FleetKey::to_string),
             };
             (it.id.0, entry)
         };
@@ -149,7 +149,7 @@ impl Listed {
             let Host::Seen(facts) = host else { continue };
             // If an interrupted apply began this member and the configuration still has it, it continues with its data.
             let is_again = !observed.former.contains_key(name);
-            let begun = || data(&former_key(name)).filter(|_| is_again);
+            let begun = || data(FleetKey::former(name).as_str()).filter(|_| is_again);
             // The same holds for a member that a killed apply has moved to another machine.
             let moved = self.0.iter().find(|(_, it)| it.is_elsewhere && it.name == name.as_str());
             let moved =
@@ -158,7 +158,7 @@ impl Listed {
         }
         for (name, former) in &mut observed.former {
             let Host::Seen(facts) = &mut former.host else { continue };
-            hold(facts, data(&former_key(name)).or_else(|| data(name.as_str())));
+            hold(facts, data(FleetKey::former(name).as_str()).or_else(|| data(name.as_str())));
         }
     }
 }

@@ -9,7 +9,7 @@ use tfplugin::value::Value;
 use super::model::{EtcdClusterModel, EtcdMemberModel, members, name};
 use super::{EtcdCluster, PrivateState, remember, replacement, spec};
 use crate::actions::etcd::HostObservation;
-use crate::actions::former_key;
+use crate::engine::FleetKey;
 use crate::lifecycle::host_resource::instances::record_instance;
 use crate::lifecycle::host_resource::{ResultOf, join, uncleaned_host_warnings};
 use crate::lifecycle::recorded_config::applied;
@@ -47,7 +47,8 @@ pub(super) fn private_state(
     private.common.host_key_pins.retain(hosts);
     // Keep the entry of a member's former host until a run completes.
     let is_over = run_result.stopped.is_none();
-    let had = |key: &str, it: &str| name(key).is_some_and(|key| former_key(&key) == it);
+    let had =
+        |key: &str, it: &str| name(key).is_some_and(|key| FleetKey::former(&key).as_str() == it);
     private.last.retain(|it, _| all().any(|(key, _)| key == it || !is_over && had(key, it)));
     private
 }

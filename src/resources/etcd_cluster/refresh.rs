@@ -10,8 +10,7 @@ use crate::actions::etcd::{
     DataCheck, HostObservation, ObservedHosts, ask_members, check_data, drift, has_moved_member,
     health_issues, is_full, observe_all, query_health, unfinished_restore,
 };
-use crate::actions::is_former;
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 use crate::lifecycle::fleet::RunInputs;
 use crate::lifecycle::host_resource::InputsOf;
 use crate::reports::health::Refreshed;
@@ -40,22 +39,22 @@ pub(super) async fn refresh(
     private.consistency.evidence = evidence;
     let has_alarm = cluster.as_ref().is_some_and(|it| it.has_alarm(Alarm::Corrupt));
     let rebuildable = damaged.iter().filter(|(_, refusal)| refusal.is_none());
-    let rebuildable = rebuildable.map(|(key, _)| key.clone()).collect();
+    let rebuildable = rebuildable.map(|(key, _)| key.to_string()).collect();
     remember(private, state, (&observations, &locations), (cluster.as_ref(), &rebuildable));
     let left = private.begun.drift(&mut observations);
-    layouts.retain(|key, _| !is_former(key));
-    unchecked.retain(|key, _| !is_former(key));
-    health.retain(|key, _| !is_former(key));
+    layouts.retain(|key, _| !key.is_former());
+    unchecked.retain(|key, _| !key.is_former());
+    health.retain(|key, _| !key.is_former());
     private.has_quorum =
         cluster.is_some() || health.values().flatten().any(|it| it.problem().is_none());
-    let line = |(key, refusal): (&String, &Option<Refusal>)| match refusal {
-        Some(Refusal::Damaged { line, .. }) => Some((key.clone(), line.clone())),
+    let line = |(key, refusal): (&FleetKey, &Option<Refusal>)| match refusal {
+        Some(Refusal::Damaged { line, .. }) => Some((key.to_string(), line.clone())),
         _ => None,
     };
     private.beyond_repair = damaged.iter().filter_map(line).collect();
     let unhealthy =
         health.iter().filter(|it| it.1.as_ref().is_none_or(|it| it.problem().is_some()));
-    private.unhealthy = unhealthy.map(|(key, _)| key.clone()).collect();
+    private.unhealthy = unhealthy.map(|(key, _)| key.to_string()).collect();
     private.is_full = is_full(&health);
     private.has_moved_member = has_moved_member(&layouts, &observations);
     private.restored =

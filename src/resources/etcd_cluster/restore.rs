@@ -370,7 +370,7 @@ pub(crate) fn consumer_fleet(
     let transport = |(key, transport): (&String, &serde_json::Value)| {
         let model = configured::<HostModel>(transport).ok()?;
         let transport = target(&model, key, &Path::root("restore"), client, None).ok()?;
-        Some((key.clone(), transport))
+        Some((key.into(), transport))
     };
     let targets = consumer.hosts.iter().map(transport).collect::<Option<BTreeMap<_, _>>>()?;
     let lock = format!("{}-{}", control_plane::KIND, consumer.name);

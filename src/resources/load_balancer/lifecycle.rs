@@ -14,15 +14,15 @@ use tfplugin::value::Value;
 
 use super::model::{BalancerNodeModel, LoadBalancerModel, complete, nodes, with_recorded};
 use super::{LoadBalancer, PrivateState, forecast, imported, spec, step_plan};
+use crate::actions::OwnedResource;
 use crate::actions::SeenHost as _;
 use crate::actions::layer::Layer;
 use crate::actions::load_balancer::{
     Balancer, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs, observe_all,
 };
-use crate::actions::{OwnedResource, is_former};
 use crate::attributes::hosts::{HostConfig, check_connections};
 use crate::engine::record::Record;
-use crate::engine::{Fleet, Stopped, converge, plan_lines};
+use crate::engine::{Fleet, FleetKey, Stopped, converge, plan_lines};
 use crate::lifecycle::fleet::{HostSet, RunInputs};
 use crate::lifecycle::host_resource::CommonPrivate;
 use crate::lifecycle::host_resource::forecast::expected_failure;
@@ -128,7 +128,7 @@ impl HostResource for LoadBalancer {
         let RunInputs { run_config, layouts, locations, .. } = inputs;
         let (mut observations, mut unreachable) = observe_all(fleet, &layouts, &run_config).await;
         let left = private.begun.drift(&mut observations);
-        unreachable.retain(|key, _| !is_former(key));
+        unreachable.retain(|key, _| !key.is_former());
         let seen =
             layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
         let drift = seen.flat_map(|(layout, observation)| observation.drift(layout));
@@ -195,7 +195,8 @@ impl HostResource for LoadBalancer {
         let (destroyed, mut network) = (destroyed.is_some(), None);
         // A destroy skips the preflight and network checks.
         if !destroyed {
-            let needed = async |key: String, host| needs(&host, &layouts[&key], &run_config).await;
+            let needed =
+                async |key: FleetKey, host| needs(&host, &layouts[&key], &run_config).await;
             fleet.preflight(awaited, needed).await?;
             let needs = network_needs(&run_config.desired);
             let of = (&run_config.own, &layouts);
@@ -273,13 +274,13 @@ impl HostResource for LoadBalancer {
 
 pub(super) fn remember_observations(
     private: &mut PrivateState,
-    observations: &BTreeMap<String, HostObservation>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
     locations: &Locations,
 ) {
     for (key, observation) in observations {
         private.common.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
-        private.last.insert(key.clone(), observation.is_current());
-        private.open_files.insert(key.clone(), observation.max_open_files());
+        private.last.insert(key.to_string(), observation.is_current());
+        private.open_files.insert(key.to_string(), observation.max_open_files());
     }
 }
 
@@ -292,13 +293,13 @@ pub(super) fn no_healthy_backend_warning(key: &str) -> Diagnostic {
 
 /// Returns a warning if more than one node holds the virtual IP.
 pub(super) fn multiple_holders(
-    observations: &BTreeMap<String, HostObservation>,
+    observations: &BTreeMap<FleetKey, HostObservation>,
 ) -> Option<Diagnostic> {
     let holders: Vec<_> = observations.iter().filter(|it| it.1.holds()).map(|it| it.0).collect();
     (1 < holders.len()).then(|| multiple_holders_warning(&holders))
 }
 
-pub(super) fn multiple_holders_warning(holders: &[&String]) -> Diagnostic {
+pub(super) fn multiple_holders_warning(holders: &[&FleetKey]) -> Diagnostic {
     let detail = format!("Nodes {} hold the virtual IP at the same time.", List(holders));
     Diagnostic::warning("The virtual IP is on more than one node", detail)
         .hint("The nodes do not receive each other's VRRP advertisements. Allow IP protocol 112 between their addresses; all nodes but one then release the virtual IP automatically.")

@@ -19,8 +19,8 @@ use super::model::{NodePoolModel, nodes};
 use crate::actions::node_pool::{self, KIND, pool_records};
 use crate::attributes::control_plane_access::session;
 use crate::attributes::hosts::is_machine_known;
-use crate::engine::Fleet;
 use crate::engine::record::Record;
+use crate::engine::{Fleet, FleetKey};
 use crate::lifecycle::host_resource::{HostResource as _, OnHosts};
 use crate::lifecycle::import::import_command;
 use crate::provider::Client;
@@ -65,7 +65,8 @@ async fn owners(
         Some((key.clone(), target(host, key, &Path::default(), client, None).ok()?))
     });
     let found = join_all(added.map(async |(key, target)| {
-        let fleet = Fleet::new(Arc::clone(&client.hosts), [(key.clone(), target)].into(), KIND);
+        let fleet =
+            Fleet::new(Arc::clone(&client.hosts), [(FleetKey::from(&key), target)].into(), KIND);
         let records = timeout(LIMIT, fleet.first(async |_, host| pool_records(&host).await)).await;
         (key, records.ok().and_then(Result::ok).unwrap_or_default())
     }));

@@ -34,14 +34,14 @@ pub(super) async fn refresh(
         );
         if let Some(obstacle) = it.facts.obstacle {
             let refusal = Refusal::Unsuitable(inputs.layouts[&key].name.clone(), obstacle);
-            private.obstacles.insert(key.clone(), refusal.to_string());
+            private.obstacles.insert(key.to_string(), refusal.to_string());
         }
         if it.facts.files == Files::Outdated {
-            private.needs.insert(key, Need::Drain);
+            private.needs.insert(key.to_string(), Need::Drain);
         } else if it.facts.health == Health::Down {
-            private.needs.insert(key, Need::Start);
+            private.needs.insert(key.to_string(), Need::Start);
         } else if it.facts.needs_rewrite {
-            private.needs.insert(key, Need::Rewrite);
+            private.needs.insert(key.to_string(), Need::Rewrite);
         }
     }
     Refreshed {

@@ -10,7 +10,7 @@ use tfplugin::value::Value;
 use crate::actions::operation::Cluster;
 use crate::attributes::control_plane_access::{self, ControlPlaneAccessModel};
 use crate::attributes::etcd_access::{self, EtcdAccessModel};
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 use crate::provider::host_model::target;
 use crate::provider::{Client, Unresolved};
 use crate::resources::load_balancer::BalancerAccessModel;
@@ -47,7 +47,7 @@ impl Layers {
         for (key, node) in self.nodes.or_default() {
             let at = Path::root("nodes").key(&key).attribute("host");
             let target = target(&node.host.or_default(), &key, &at, client, None)?;
-            targets.insert(key, target);
+            targets.insert(FleetKey::from(&key), target);
         }
         cluster.add_machines(&Fleet::new(Arc::clone(&client.hosts), targets, ""));
         Ok(cluster)

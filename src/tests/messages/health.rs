@@ -114,7 +114,7 @@ fn unchecked_hosts() -> Diagnostics {
         ("b", "the key was rejected"),
         ("c", "sudo asks for a password"),
     ];
-    let unchecked = unchecked.map(|(host, cause)| (s(host), cause.into())).into();
+    let unchecked = unchecked.map(|(host, cause)| (host.into(), cause.into())).into();
     dated(report(OBJECT, Refreshed { unchecked, ..Refreshed::default() }, health).1)
 }
 

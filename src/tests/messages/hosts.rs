@@ -89,7 +89,7 @@ pub(super) fn stops() -> Vec<String> {
     let all = [
         Stopped::Refused(refusal.into()),
         Stopped::Locked(unreachable_error()),
-        Stopped::PreflightFailed(vec![(s("etcd-2"), PreflightError::NotRoot)]),
+        Stopped::PreflightFailed(vec![("etcd-2".into(), PreflightError::NotRoot)]),
         Stopped::Host { step: step(), source: unreachable_error() },
         Stopped::StateUnknown(unreachable_error()),
         Stopped::NewMachinesUnusable(vec![s("etcd-2")]),
@@ -288,7 +288,7 @@ pub(super) fn records() -> Vec<String> {
         consumers: BTreeSet::new(),
     };
     found.extend(EtcdCluster::state_from_record(&record).err().unwrap());
-    found.push(other_records_warning(&[&s("b"), &s("c")]));
+    found.push(other_records_warning(&[&"b".into(), &"c".into()]));
     let leftover = Leftover {
         create: UnfinishedCreate { record, host_keys: HostKeyPins::default() },
         title: s("etcd cluster \"prod\""),

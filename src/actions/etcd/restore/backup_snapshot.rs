@@ -8,6 +8,7 @@ use super::notices::{LATEST, SKIPPED, now};
 use super::selection::{Candidates, Location, Selected, Selection};
 use super::verification::Verified;
 use crate::actions::backup::message;
+use crate::engine::FleetKey;
 
 /// The maximum number of snapshots that `latest` tries. Each attempt reads a whole snapshot.
 const MAX_ATTEMPTS: usize = 10;
@@ -26,14 +27,13 @@ impl Restore<'_, '_> {
         let Selection { selected, through, .. } = selection.map_err(|why| self.failed(&why))?;
         match selected {
             Selected::Latest(candidates) => {
-                self.newest_intact(location, through.as_deref(), &candidates).await
+                self.newest_intact(location, through.as_ref(), &candidates).await
             }
             Selected::Named { place, manifest } => {
-                self.listed(location, through.unwrap_or(place), &manifest).await
+                self.listed(location, through.unwrap_or_else(|| FleetKey::from(&place)), &manifest)
+                    .await
             }
-            Selected::Unlisted(name) => {
-                self.unlisted(location, through.unwrap_or_default(), &name).await
-            }
+            Selected::Unlisted(name) => self.unlisted(location, through, &name).await,
         }
     }
 
@@ -41,12 +41,12 @@ impl Restore<'_, '_> {
     async fn newest_intact(
         &mut self,
         location: Location<'_>,
-        through: Option<&str>,
+        through: Option<&FleetKey>,
         candidates: &Candidates,
     ) -> Result<Verified, HostError> {
         let mut damaged = Vec::new();
         for (key, manifest) in candidates.verified.iter().take(MAX_ATTEMPTS) {
-            let key = through.unwrap_or(key).to_owned();
+            let key = through.cloned().unwrap_or_else(|| key.into());
             let error = match self.listed(location, key, manifest).await {
                 Ok(verified) => {
                     self.notify(LATEST, candidates.describe(manifest, now()));
@@ -73,7 +73,7 @@ impl Restore<'_, '_> {
     async fn listed(
         &mut self,
         location: Location<'_>,
-        key: String,
+        key: FleetKey,
         manifest: &Manifest,
     ) -> Result<Verified, HostError> {
         let store = match location {
@@ -97,7 +97,7 @@ impl Restore<'_, '_> {
     async fn unlisted(
         &mut self,
         location: Location<'_>,
-        through: String,
+        through: Option<FleetKey>,
         name: &str,
     ) -> Result<Verified, HostError> {
         let missing = location.lacks(&format!("named {name}"));
@@ -109,6 +109,7 @@ impl Restore<'_, '_> {
             }
             Location::Store(store) => store,
         };
+        let through = through.ok_or_else(|| self.failed(&missing))?;
         let dir = self.staging_dir();
         let brought = self
             .cluster

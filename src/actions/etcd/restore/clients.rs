@@ -13,7 +13,7 @@ use crate::actions::control_plane::{
 };
 use crate::actions::etcd::consumers::{Consumer, Consumers};
 use crate::actions::marks;
-use crate::engine::{Fleet, chain, most_severe};
+use crate::engine::{Fleet, FleetKey, chain, most_severe};
 
 /// A function that returns the hosts of a recorded control plane, or `None` if the record does not allow connecting to them.
 pub type ConnectFn<'a> = &'a (dyn Fn(&Consumer) -> Option<Fleet> + Send + Sync);
@@ -103,7 +103,7 @@ impl Restore<'_, '_> {
                 .as_ref()
                 .filter(|it| it.control_plane == client.name)
                 .map(|it| it.from_minor);
-            let all: BTreeSet<String> = client.fleet.keys().map(str::to_owned).collect();
+            let all: BTreeSet<FleetKey> = client.fleet.keys().cloned().collect();
             let (unit, name) = (client.unit.clone(), client.name.clone());
             let mut done = client
                 .fleet
@@ -136,7 +136,7 @@ impl Restore<'_, '_> {
             client.fleet.release().await;
             done.retain(|key, it| match it {
                 Err(error @ HostError::Unreachable { .. }) => {
-                    tracing::warn!(host = key, error = %chain(error), "skipping the API server on an unreachable host");
+                    tracing::warn!(host = %key, error = %chain(error), "skipping the API server on an unreachable host");
                     false
                 }
                 _ => true,

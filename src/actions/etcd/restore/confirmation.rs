@@ -16,7 +16,7 @@ use super::selection::{Location, Selected};
 use super::survivor::candidates;
 use super::{RestoreRequest, Source};
 use crate::actions::etcd::Inspection;
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 
 /// The snapshot that a restore would use.
 #[derive(Debug, Default)]
@@ -116,14 +116,15 @@ impl RestoreRequest {
     pub async fn confirm_survivors(
         &self,
         mut inspection: Inspection<'_>,
-        doomed: &BTreeSet<String>,
-    ) -> Result<Vec<String>, String> {
+        doomed: &BTreeSet<FleetKey>,
+    ) -> Result<Vec<FleetKey>, String> {
         let evidence = inspection.compare().await;
         let (hosts, round) = (inspection.hosts(), &inspection.round);
         let is_chosen = self.wanted.member.is_some();
         let mut outvoted = hosts.outvoted(round, &evidence).unwrap_or_default();
         outvoted.retain(|key| {
-            !doomed.contains(key) && self.wanted.member.as_ref().is_none_or(|it| it.as_str() == key)
+            !doomed.contains(key)
+                && self.wanted.member.as_ref().is_none_or(|it| it.as_str() == key.as_str())
         });
         // The apply could not outvote such a member again, because the majority is gone by then.
         if !outvoted.is_empty() {

@@ -12,7 +12,7 @@ use super::super::HostObservation;
 use super::super::host_state::Restoring;
 use super::{Restore, Source};
 use crate::actions::backup::message;
-use crate::engine::{chain, most_severe};
+use crate::engine::{FleetKey, chain, most_severe};
 
 /// The size in bytes up to which a snapshot is always copied through the provider, because that takes only seconds.
 const SMALL: u64 = 8 << 20;
@@ -21,7 +21,10 @@ const SMALL: u64 = 8 << 20;
 const PROBE_LIMIT: Duration = Duration::from_secs(10);
 
 impl Restore<'_, '_> {
-    pub(super) async fn copy_snapshot(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    pub(super) async fn copy_snapshot(
+        &mut self,
+        keys: &BTreeSet<FleetKey>,
+    ) -> Result<(), HostError> {
         let begun = self.begun()?;
         let path = verified_snapshot_path(&self.cluster.run_config.desired.name);
         let digest = self.digest(&begun)?;
@@ -49,9 +52,9 @@ impl Restore<'_, '_> {
     /// Lets these hosts download and verify the snapshot that this run has found in a store. Returns the hosts that still lack it.
     async fn download(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         digest: &Digest,
-    ) -> Result<BTreeSet<String>, HostError> {
+    ) -> Result<BTreeSet<FleetKey>, HostError> {
         let (Source::Store { store, .. }, Some(manifest)) =
             (&self.requested.source, &self.downloaded)
         else {
@@ -82,7 +85,7 @@ impl Restore<'_, '_> {
                 }
             };
             tracing::warn!(
-                host = key,
+                host = %key,
                 reason,
                 "cannot download the snapshot; copying it from another host"
             );

@@ -7,7 +7,6 @@ use host::{Feed, File, HostError, local_file_digest, read_local_file};
 
 use super::Restore;
 use super::verification::Verified;
-use crate::actions::is_former;
 
 /// A field that every manifest has, and that the JSON file of another tool does not.
 const MANIFEST_FIELD: &str = "\"cluster_resource\"";
@@ -49,7 +48,7 @@ impl Restore<'_, '_> {
         let sum = local_file_digest(path).await;
         let sum = sum.map_err(|it| self.failed(&format!("{}: {it}", path.display())))?;
         let manifest = manifest_of(path).await.map_err(|it| self.failed(&it))?;
-        let first = self.cluster.observations.keys().find(|it| !is_former(it)).cloned();
+        let first = self.cluster.observations.keys().find(|it| !it.is_former()).cloned();
         let key = first.ok_or_else(|| self.failed("no host in `members` is reachable"))?;
         let dir = self.staging_dir();
         let (stored, manifest_file) = match &manifest {

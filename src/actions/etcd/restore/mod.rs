@@ -33,8 +33,7 @@ use self::clients::Client;
 pub use self::clients::ConnectFn;
 pub use self::confirmation::PlannedSnapshot;
 use super::EtcdCluster;
-use crate::actions::is_former;
-use crate::engine::World;
+use crate::engine::{FleetKey, World, current_hosts};
 
 /// The source of the snapshot to restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,7 +80,7 @@ pub struct Restore<'a, 'b> {
     cluster: &'a mut EtcdCluster<'b>,
     requested: RestoreRequest,
     /// The snapshot once it is verified, and the fleet key of the host that has it.
-    found: Option<(Found, String)>,
+    found: Option<(Found, FleetKey)>,
     /// The manifest of that snapshot, if it is from an object store.
     downloaded: Option<Manifest>,
     reach: ConnectFn<'a>,
@@ -141,10 +140,9 @@ impl World for Restore<'_, '_> {
         let etcd = self.cluster.observe_cluster().await?;
         let clients = self.observe_clients().await;
         let cluster = &self.cluster;
-        let wanted = cluster.observations.iter().filter(|(key, _)| !is_former(key));
-        let name = |key: &String| cluster.layouts[key].name.clone();
+        let wanted = current_hosts(&cluster.observations);
         let mut progress: BTreeMap<_, _> =
-            wanted.map(|(key, observation)| (name(key), observation.progress())).collect();
+            wanted.map(|(name, observation)| (name.clone(), observation.progress())).collect();
         for progress in progress.values_mut() {
             // The id of a restored cluster follows from its token and its peer URLs.
             progress.is_for_other_members =
@@ -156,7 +154,8 @@ impl World for Restore<'_, '_> {
                 it.has_file = false;
             }
         }
-        let heard = cluster.layouts.keys().filter(|it| cluster.round.has(it)).map(name).collect();
+        let heard = cluster.layouts.iter().filter(|(key, _)| cluster.round.has(key));
+        let heard = heard.map(|(_, layout)| layout.name.clone()).collect();
         let found = self.found.as_ref().map(|it| it.0.clone());
         Ok(Observed { etcd, progress, found, heard, clients })
     }

@@ -16,12 +16,12 @@ use super::super::initial::Initial;
 use super::super::layout::USER;
 use super::Restore;
 use crate::actions::control_plane::offer_adoption;
-use crate::actions::{former_key, is_former, random_id};
-use crate::engine::most_severe;
+use crate::actions::random_id;
+use crate::engine::{FleetKey, current_hosts, most_severe};
 
 impl Restore<'_, '_> {
     pub(super) async fn perform_step(&mut self, step: &Step) -> Result<(), HostError> {
-        let keys = |hosts: &[Name]| hosts.iter().map(ToString::to_string).collect();
+        let keys = |hosts: &[Name]| hosts.iter().map(FleetKey::current).collect();
         match step {
             Step::PrepareHost(step) => {
                 // Note the step first, because a start whose reply is lost may have succeeded.
@@ -35,8 +35,8 @@ impl Restore<'_, '_> {
             Step::StopClients { .. } => self.stop_clients().await,
             Step::StartClients { .. } => self.start_clients().await,
             Step::Stop { hosts, former } => {
-                let mut all: BTreeSet<String> = keys(hosts);
-                all.extend(former.iter().map(former_key));
+                let mut all: BTreeSet<FleetKey> = keys(hosts);
+                all.extend(former.iter().map(FleetKey::former));
                 // A graceful stop would prolong the outage: etcd waits for the watches of API servers whose hosts are dead. The data
                 // that is set aside stays complete, because etcd syncs each write before it acknowledges it.
                 self.cluster.stop(&all, Action::End).await
@@ -64,8 +64,9 @@ impl Restore<'_, '_> {
     /// Returns the restore in progress, from the journal of any configured host.
     pub(super) fn begun(&self) -> Result<Begun, HostError> {
         let noted = |it: &HostObservation| it.host_state.restoring.as_ref().map(Restoring::begun);
-        let wanted = self.cluster.observations.iter().filter(|(key, _)| !is_former(key));
-        let begun = wanted.map(|it| it.1).find_map(noted);
+        let begun = current_hosts(&self.cluster.observations)
+            .map(|(_, observation)| observation)
+            .find_map(noted);
         begun.ok_or_else(|| self.restore_error("no host has a record of a restore in progress"))
     }
 
@@ -78,12 +79,8 @@ impl Restore<'_, '_> {
 
     /// Returns the upgrade of Kubernetes that this restore undoes, from the journal of a host on which it has begun.
     pub(super) fn undone_upgrade(&self, begun: Option<&Begun>) -> Option<Upgrade> {
-        let journals = self
-            .cluster
-            .observations
-            .iter()
-            .filter(|it| !is_former(it.0))
-            .map(|it| &it.1.host_state);
+        let journals = current_hosts(&self.cluster.observations)
+            .map(|(_, observation)| &observation.host_state);
         let mut own = journals.filter(|it| {
             it.restoring.as_ref().is_some_and(|it| begun.is_none_or(|begun| it.begun() == *begun))
         });
@@ -100,7 +97,7 @@ impl Restore<'_, '_> {
 
     async fn begin(
         &mut self,
-        keys: &BTreeSet<String>,
+        keys: &BTreeSet<FleetKey>,
         like: Option<&Begun>,
     ) -> Result<(), HostError> {
         let (begun, has_file) = match (like, &self.found) {
@@ -149,7 +146,7 @@ impl Restore<'_, '_> {
             .await
     }
 
-    async fn prepare(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    async fn prepare(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         let (begun, seeds) = (self.begun()?, self.seeds());
         let desired = self.cluster.run_config.desired.clone();
         // A member that loses its data must never bootstrap a cluster of its own.
@@ -183,7 +180,7 @@ impl Restore<'_, '_> {
         most_severe(prepared.await).map(drop)
     }
 
-    async fn switch(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    async fn switch(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         let begun = self.begun()?;
         let layouts = &self.cluster.layouts;
         let label = format!("before-{}", begun.token.0);
@@ -200,12 +197,12 @@ impl Restore<'_, '_> {
         });
         for (key, aside) in most_severe(switched.await)? {
             let path = aside.unwrap_or_else(|| "none: the host had no data".to_owned());
-            tracing::info!(host = key, path, "moved the data from before the restore aside");
+            tracing::info!(host = %key, path, "moved the data from before the restore aside");
         }
         Ok(())
     }
 
-    async fn start(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    async fn start(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
         let begun = self.begun()?;
         let (cluster, members) = self.ids(&begun.token);
         let voters: BTreeSet<u64> = members.values().map(|it| it.0).collect();
@@ -222,7 +219,11 @@ impl Restore<'_, '_> {
         self.cluster.start(keys, Action::Start, Some(version)).await
     }
 
-    async fn finish(&mut self, keys: &BTreeSet<String>, generation: u64) -> Result<(), HostError> {
+    async fn finish(
+        &mut self,
+        keys: &BTreeSet<FleetKey>,
+        generation: u64,
+    ) -> Result<(), HostError> {
         let path = verified_snapshot_path(&self.cluster.run_config.desired.name);
         let removed =
             self.cluster.fleet.some(keys, async |_, host| host.remove(&path, false).await);

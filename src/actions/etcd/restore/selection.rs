@@ -10,7 +10,7 @@ use planner::etcd::restore::are_related;
 use planner::health::{CommonCause, Unusable};
 
 use crate::actions::backup::{Stored, stored, stored_in};
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 
 /// The reason why `latest` skips a snapshot although it is intact.
 const UNDER_ALARM: &str = "it was taken while etcd had a CORRUPT alarm, so it is restored only if `restore.snapshot` names it";
@@ -32,7 +32,7 @@ pub(super) enum Location<'a> {
 pub(super) struct Selection {
     pub(super) selected: Selected,
     /// The key of the host that could list the store, if the location is one.
-    pub(super) through: Option<String>,
+    pub(super) through: Option<FleetKey>,
     /// The keys of the hosts that have each verified snapshot, by its name.
     hosts: BTreeMap<String, BTreeSet<String>>,
 }

@@ -13,7 +13,7 @@ use super::secrets::{Secrets, missing_keys};
 use super::selection::Location;
 use super::verification::Verified;
 use super::{Restore, Source};
-use crate::actions::is_former;
+use crate::engine::FleetKey;
 
 impl Restore<'_, '_> {
     pub(super) async fn find(&mut self) -> Result<(), HostError> {
@@ -45,7 +45,7 @@ impl Restore<'_, '_> {
         }
         let (size, revision) = (reply.size, reply.revision);
         let key =
-            if is_former(&key) { self.move_snapshot(&key, (&digest, size)).await? } else { key };
+            if key.is_former() { self.move_snapshot(&key, (&digest, size)).await? } else { key };
         let found = Found { digest: digest.to_string(), size, revision, origin, foreign };
         self.found = Some((found, key));
         Ok(())
@@ -113,12 +113,12 @@ impl Restore<'_, '_> {
     /// Moves the verified snapshot from a host that is being removed to a configured host. Returns the key of that host.
     async fn move_snapshot(
         &mut self,
-        former: &str,
+        former: &FleetKey,
         (digest, size): (&Digest, u64),
-    ) -> Result<String, HostError> {
+    ) -> Result<FleetKey, HostError> {
         let path = verified_snapshot_path(&self.cluster.run_config.desired.name);
         let from = self.host(former).await?;
-        let stays = self.cluster.observations.keys().find(|it| !is_former(it)).cloned();
+        let stays = self.cluster.observations.keys().find(|it| !it.is_former()).cloned();
         let stays = stays.ok_or_else(|| self.failed("no host in `members` is reachable"))?;
         let brought = self.cluster.fleet.one(&stays, async |_, host| {
             let feed = Feed::There(from.clone(), path.clone());
@@ -130,7 +130,7 @@ impl Restore<'_, '_> {
     }
 
     /// Returns a connection to the host, for reading its files.
-    pub(super) async fn host(&mut self, key: &str) -> Result<Host, HostError> {
+    pub(super) async fn host(&mut self, key: &FleetKey) -> Result<Host, HostError> {
         let found = self.cluster.fleet.one(key, async |_, host| Ok((*host).clone())).await?;
         found.ok_or_else(|| self.failed("the host that has the snapshot is no longer available"))
     }
@@ -153,7 +153,7 @@ impl Restore<'_, '_> {
         format!("{}/unproven", state_directory(&self.cluster.run_config.desired.name))
     }
 
-    pub(super) async fn clear(&mut self, key: &str, dir: &str) -> Result<(), HostError> {
+    pub(super) async fn clear(&mut self, key: &FleetKey, dir: &str) -> Result<(), HostError> {
         let cleared = self.cluster.fleet.one(key, async |_, host| host.remove(dir, true).await);
         cleared.await.map(drop)
     }

@@ -12,7 +12,7 @@ use super::Restore;
 use super::verification::Verified;
 use crate::actions::etcd::ObservedHosts;
 use crate::actions::etcd::round::Round;
-use crate::engine::most_severe;
+use crate::engine::{FleetKey, most_severe};
 
 /// The reason why the provider does not choose among the survivors.
 const DISAGREEMENT: &str = "the members have different data, and no majority shows which is correct. Set `restore.member` to the member whose data to keep";
@@ -28,10 +28,10 @@ pub(super) fn candidates(
     hosts: ObservedHosts<'_>,
     round: &Round,
     evidence: &Evidence,
-) -> Result<BTreeSet<String>, String> {
+) -> Result<BTreeSet<FleetKey>, String> {
     let mut holders = hosts.holders();
     if let Some(member) = &wanted.member {
-        holders.retain(|key| key == member.as_str());
+        holders.retain(|key| key.as_current() == Some(member));
         return Ok(holders);
     }
     let candidates = &holders - &hosts.outvoted(round, evidence).ok_or(DISAGREEMENT)?;
@@ -55,7 +55,7 @@ impl Restore<'_, '_> {
         // A member that has restarted without a quorum answers no client (`ReadyNotify` in etcd's `embed/serve.go`). It may still have
         // more recent data than the members that answer.
         let is_silent =
-            |key: &String| !cluster.round.has(key) && !cluster.observations[key].shows_damage();
+            |key: &FleetKey| !cluster.round.has(key) && !cluster.observations[key].shows_damage();
         let must_stop = must_stop_survivors(&cluster.run_config.desired, wanted, &observed)
             || observed.cluster.is_none() && candidates.iter().any(is_silent);
         let reported = candidates.iter().filter_map(|it| Some((cluster.status_on(it).ok()?, it)));
@@ -72,7 +72,7 @@ impl Restore<'_, '_> {
     /// Stops all members, and uses the database with the highest revision among the `candidates`.
     async fn snapshot_stopped_survivor(
         &mut self,
-        candidates: &BTreeSet<String>,
+        candidates: &BTreeSet<FleetKey>,
     ) -> Result<Verified, HostError> {
         // The database is copied without the WAL, so etcd needs a graceful stop to commit its last writes.
         let mut members = self.cluster.observed_hosts().holders();
@@ -81,7 +81,7 @@ impl Restore<'_, '_> {
         let (dir, layouts) = (self.staging_dir(), &self.cluster.layouts);
         let copies = self.cluster.fleet.some(candidates, async |key, host| {
             let request = SaveSnapshotRequest {
-                member: key.clone(),
+                member: key.to_string(),
                 database: format!("{}/snap/db", layouts[&key].member_path()).into(),
                 directory: dir.clone().into(),
                 name: "survivor".to_owned(),

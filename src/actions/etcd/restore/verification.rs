@@ -9,11 +9,12 @@ use planner::etcd::restore::verified_snapshot_path;
 use tfplugin::value::Secret;
 
 use super::Restore;
+use crate::engine::FleetKey;
 
 /// A snapshot that a host has verified and unpacked.
 pub(super) struct Verified {
     /// The fleet key of that host.
-    pub(super) key: String,
+    pub(super) key: FleetKey,
     pub(super) reply: UnpackSnapshotReply,
 }
 
@@ -70,7 +71,7 @@ impl Restore<'_, '_> {
     /// Verifies a file on the host `key`, like [`Verifier::verify`].
     pub(super) async fn verify(
         &mut self,
-        key: String,
+        key: FleetKey,
         path: &str,
         manifest: Option<&Manifest>,
     ) -> Result<Verified, HostError> {
@@ -89,7 +90,7 @@ impl Restore<'_, '_> {
     /// staging directory in either case.
     pub(super) async fn verify_staged(
         &mut self,
-        key: String,
+        key: FleetKey,
         brought: Result<String, HostError>,
         manifest: Option<&Manifest>,
     ) -> Result<Verified, HostError> {

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::guard::confirm;
 use super::{explain, has_usable_quorum, raises_generation, request};
 use crate::actions::etcd::{RestoreRequest, Source};
-use crate::actions::is_former;
+use crate::engine::FleetKey;
 use crate::lifecycle::fleet::{combined_warning, fleet};
 use crate::lifecycle::host_resource::forecast::failure_warning;
 use crate::lifecycle::host_resource::{HostResource as _, InputsOf, OnHosts};
@@ -82,7 +82,7 @@ pub(in crate::resources::etcd_cluster) async fn preview(
     if doomed.are_destroyed(client, &inputs.targets, &inputs.run_config).await {
         absent.extend(std::mem::take(&mut doomed).gone);
     }
-    inputs.targets.retain(|key, _| !is_former(key) && !absent.contains(key));
+    inputs.targets.retain(|key, _| !key.is_former() && !absent.contains(key.as_str()));
 
     if request.source != Source::Survivor {
         add_new_hosts(client, planned, &mut inputs.targets);
@@ -124,13 +124,13 @@ fn resolve(
 fn add_new_hosts(
     client: &Client,
     planned: &EtcdClusterModel,
-    hosts: &mut BTreeMap<String, Target>,
+    hosts: &mut BTreeMap<FleetKey, Target>,
 ) {
     for (key, member) in members(planned).filter(|(_, it)| it.host.encode().is_wholly_known()) {
         let path = Path::root("members").key(key).attribute("host");
         let new = member.host.known().and_then(|it| target(it, key, &path, client, None).ok());
         if let Some(new) = new.filter(|new| !hosts.values().any(|it| it.is_same_location(new))) {
-            hosts.insert(format!("the new host of {key}"), new);
+            hosts.insert(FleetKey::from(&format!("the new host of {key}")), new);
         }
     }
 }
@@ -188,12 +188,14 @@ async fn of_survivors(
 ) -> Diagnostics {
     let confirmed = timeout(COMPARISON_TIMEOUT, async {
         let inspection = inspect(client, &inputs, (prior, private)).await;
-        request.confirm_survivors(inspection, &doomed.gone).await
+        request
+            .confirm_survivors(inspection, &doomed.gone.iter().map(FleetKey::from).collect())
+            .await
     });
     match confirmed.await.unwrap_or_else(|_| Err("the members did not answer in time".to_owned())) {
         Ok(survivors) => {
             let mut others = keys(prior);
-            others.retain(|key| !survivors.iter().any(|survivor| survivor == key));
+            others.retain(|key| !survivors.iter().any(|survivor| survivor.as_str() == *key));
             let line = format!(
                 "The restore will keep the data of {}. Writes that only {} have are lost",
                 List(&survivors),

@@ -58,7 +58,7 @@ pub(crate) fn notices() -> Vec<Diagnostic> {
     let lost = Refusal::UnreachableLeaving(vec![one.parse().unwrap()]);
     vec![
         lifecycle::no_healthy_backend_warning(&one),
-        lifecycle::multiple_holders_warning(&[&one, &other]),
+        lifecycle::multiple_holders_warning(&[&(&one).into(), &(&other).into()]),
         forecast::explain(&lost, &applied(&json!({})).0),
     ]
 }
@@ -72,7 +72,7 @@ fn checks_port_of_nodes_for_clients() {
         let interfaces: Vec<_> = found.interfaces.into_values().collect();
         (found.hosts.into_keys().collect::<Vec<_>>(), ports, interfaces.join(" "))
     };
-    let both = vec!["lb1".to_owned(), "lb2".to_owned()];
+    let both = vec!["lb1".into(), "lb2".into()];
     assert_eq!(needs(json!({})), (both.clone(), vec![6443], String::new()));
     let virtual_ip = json!({"address": "192.0.2.100/24", "router_id": 71, "interface": "eth1"});
     let other_address = json!({"virtual_ip": virtual_ip, "bind_address": "127.0.0.1"});
