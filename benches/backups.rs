@@ -2,7 +2,7 @@
 //! snapshots grow. Writes its table into docs/benchmarks.md.
 //!
 //! `cargo bench --bench backups` needs a real engine (TERRAFORM, or `terraform`), `age-keygen`, and etcd and versitygw by
-//! `scripts/lab-binaries`. `BACKUPS_MIB` lists the sizes of the data, and `BACKUPS_STORED` the numbers of stored snapshots, each
+//! `scripts/lab/binaries`. `BACKUPS_MIB` lists the sizes of the data, and `BACKUPS_STORED` the numbers of stored snapshots, each
 //! separated by commas. The temporary directory needs room for six times the largest size.
 #![cfg(target_os = "linux")]
 #![allow(
@@ -18,7 +18,7 @@
 mod backup_host;
 mod comparison;
 mod floor;
-#[path = "../tests/etcd/gateway.rs"]
+#[path = "../tests/integration/etcd/gateway.rs"]
 mod gateway;
 mod report;
 mod writer;

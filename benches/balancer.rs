@@ -3,7 +3,7 @@
 //! how the same fault affects fifty requests a second through each. Writes its table into docs/benchmarks.md.
 //!
 //! `cargo bench --bench balancer` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the
-//! directory with the agents that `scripts/agents` builds. `BALANCER_ROUNDS` is the number of repetitions of each fault.
+//! directory with the agents that `scripts/build/agents` builds. `BALANCER_ROUNDS` is the number of repetitions of each fault.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,

@@ -2,7 +2,7 @@
 //! upgrade on clients. Writes its tables into docs/benchmarks.md.
 //!
 //! `cargo bench --bench control_plane` needs a real engine (TERRAFORM, or `terraform`), `openssl`, `curl`, and etcd and two
-//! versions of Kubernetes by `scripts/lab-binaries`.
+//! versions of Kubernetes by `scripts/lab/binaries`.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,
@@ -17,9 +17,9 @@
 // `load` and `local` use the provider as a library. In `harness`, they would make the provider's unit tests wait for that crate.
 mod comparison;
 mod floor;
-#[path = "../tests/kubernetes/load.rs"]
+#[path = "../tests/integration/kubernetes/load.rs"]
 mod load;
-#[path = "../tests/kubernetes/local.rs"]
+#[path = "../tests/integration/kubernetes/local.rs"]
 mod local;
 mod report;
 mod stack;

@@ -1,7 +1,7 @@
 //! Benchmark of writing clients while three members on local hosts defragment themselves on a schedule. Writes its table into
 //! docs/benchmarks.md.
 //!
-//! `cargo bench --bench defragmentation` needs a real engine (TERRAFORM, or `terraform`), and etcd by `scripts/lab-binaries`.
+//! `cargo bench --bench defragmentation` needs a real engine (TERRAFORM, or `terraform`), and etcd by `scripts/lab/binaries`.
 //! `DEFRAGMENTATION_MIB` lists the sizes of the live data, separated by commas.
 #![cfg(target_os = "linux")]
 #![allow(

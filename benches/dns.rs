@@ -41,7 +41,7 @@ const ROUNDS: usize = 3;
 /// Interval between two queries of the client that runs during the TTL change.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// The version of the peer, which `scripts/lab-providers` pins.
+/// The version of the peer, which `scripts/lab/providers` pins.
 const PEER: &str = "3.5.0";
 
 /// The commands of one round, in order.

@@ -1,7 +1,7 @@
 //! Benchmark of an etcd cluster of three members on local hosts: its creation against a script, plans, and the waits of writing clients.
 //! Writes its table into docs/benchmarks.md.
 //!
-//! `cargo bench --bench etcd` needs a real engine (TERRAFORM, or `terraform`), `openssl`, and etcd by `scripts/lab-binaries`.
+//! `cargo bench --bench etcd` needs a real engine (TERRAFORM, or `terraform`), `openssl`, and etcd by `scripts/lab/binaries`.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,

@@ -2,7 +2,7 @@
 //! the log of each apply into `target/bench/growth`.
 //!
 //! `cargo bench --bench growth` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the directory with
-//! the agents that `scripts/agents` builds.
+//! the agents that `scripts/build/agents` builds.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,

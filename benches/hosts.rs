@@ -2,7 +2,7 @@
 //! docs/benchmarks.md.
 //!
 //! `cargo bench --bench hosts` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the
-//! directory with the agents that `scripts/agents` builds.
+//! directory with the agents that `scripts/build/agents` builds.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,

@@ -2,7 +2,7 @@
 //! command into `target/bench/large`.
 //!
 //! `cargo bench --bench large` needs a real engine (TERRAFORM, or `terraform`), and etcd, Kubernetes and versitygw by
-//! `scripts/lab-binaries`. `LARGE_OBJECTS_MIB` and `LARGE_VALUES_MIB` set the sizes of its two parts, and 0 skips a part. The temporary
+//! `scripts/lab/binaries`. `LARGE_OBJECTS_MIB` and `LARGE_VALUES_MIB` set the sizes of its two parts, and 0 skips a part. The temporary
 //! directory needs room for twelve times the first size, and for four and a half times the second.
 #![cfg(target_os = "linux")]
 #![allow(
@@ -17,7 +17,7 @@
 
 mod comparison;
 mod floor;
-#[path = "../tests/etcd/gateway.rs"]
+#[path = "../tests/integration/etcd/gateway.rs"]
 mod gateway;
 mod large_cluster;
 mod report;

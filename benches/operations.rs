@@ -2,7 +2,7 @@
 //! the log of each apply into `target/bench/operations`.
 //!
 //! `cargo bench --bench operations` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the directory
-//! with the agents that `scripts/agents` builds. `OPERATIONS_RELEASE=COMMIT` measures a released commit instead, and leaves the
+//! with the agents that `scripts/build/agents` builds. `OPERATIONS_RELEASE=COMMIT` measures a released commit instead, and leaves the
 //! page as it is.
 #![cfg(target_os = "linux")]
 #![allow(

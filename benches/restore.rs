@@ -1,7 +1,7 @@
 //! Benchmark of etcd snapshots against `etcdctl`, and of restores against a script. Writes its table into docs/benchmarks.md.
 //!
 //! `cargo bench --bench restore` needs a real engine (TERRAFORM, or `terraform`), `openssl`, `curl`, `zstd`, and etcd and
-//! Kubernetes by `scripts/lab-binaries`. It takes several gigabytes of the directory for temporary files.
+//! Kubernetes by `scripts/lab/binaries`. It takes several gigabytes of the directory for temporary files.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,

@@ -2,7 +2,7 @@
 //! docs/benchmarks.md.
 //!
 //! `cargo bench --bench whole` needs a real engine (TERRAFORM, or `terraform`), BIND, HAProxy, `openssl`, `curl`, `dig`,
-//! `nsupdate`, and etcd and Kubernetes by `scripts/lab-binaries`.
+//! `nsupdate`, and etcd and Kubernetes by `scripts/lab/binaries`.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,

@@ -16,7 +16,7 @@ demo_mark=$cache/demo
 # demo_begin: creates the demo's directory $work. On exit, runs `demo_end` if it is defined, and removes the directory.
 demo_begin() {
     local name
-    engine=$(scripts/setup-engine "$engine_name")
+    engine=$(scripts/tools/engine "$engine_name")
     work=$(mktemp -d)
     # The paths of local hosts are passed to binaries as arguments, so they must not contain special characters.
     if [[ ! $work =~ ^[A-Za-z0-9/._-]+$ ]]; then

@@ -116,7 +116,7 @@ need_qemu() {
     fi
 }
 
-# The part of a recipe for scripts/lab-layer that lets a virtual machine on amd64 boot.
+# The part of a recipe for scripts/lab/layer that lets a virtual machine on amd64 boot.
 # shellcheck disable=SC2034 # read by the scripts that source this file
 kernel_recipe='mkdir -p /etc/initramfs-tools/conf.d /usr/share/initramfs-tools/modules.d
 echo MODULES=list >/etc/initramfs-tools/conf.d/lab

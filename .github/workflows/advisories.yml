@@ -16,7 +16,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: scripts/setup-rust
+      - run: scripts/tools/rust
       - run: |
-          deny=$(scripts/setup-cargo-tool cargo-deny)
+          deny=$(scripts/tools/cargo-tool cargo-deny)
           "$deny" --locked --workspace check advisories

@@ -40,4 +40,4 @@ jobs:
       - run: brew install protobuf cargo-zigbuild opentofu
       - name: make install, with the bash 3.2 and the tools of macOS
         run: PATH=/bin:/usr/bin:$PATH make install
-      - run: scripts/smoke-test tofu
+      - run: scripts/checks/smoke-test tofu

@@ -8,7 +8,7 @@ on:
 permissions:
   contents: read
 
-# A second run for a tag waits for the first, and is then refused by scripts/check-release.
+# A second run for a tag waits for the first, and is then refused by scripts/checks/release.
 concurrency:
   group: release-${{ github.ref }}
   cancel-in-progress: false
@@ -27,8 +27,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: scripts/setup-rust
-      - run: scripts/check-release "$GITHUB_REF_NAME"
+      - run: scripts/tools/rust
+      - run: scripts/checks/release "$GITHUB_REF_NAME"
         env:
           GH_TOKEN: ${{ github.token }}
 
@@ -58,12 +58,12 @@ jobs:
           persist-credentials: false
       - if: runner.os == 'macOS'
         run: brew install protobuf
-      # scripts/check-static starts each binary in an empty root directory, as root of a user namespace.
+      # scripts/checks/static starts each binary in an empty root directory, as root of a user namespace.
       - if: runner.os == 'Linux'
         run: |
           sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-          scripts/dist-build programs ha-agent ${{ matrix.triple }}
-      - run: scripts/dist-build programs terraform-provider-ha ${{ matrix.triple }}
+          scripts/release/build programs ha-agent ${{ matrix.triple }}
+      - run: scripts/release/build programs terraform-provider-ha ${{ matrix.triple }}
       - uses: actions/upload-artifact@v6
         with:
           name: programs-${{ matrix.triple }}
@@ -79,7 +79,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: scripts/setup-rust
+      - run: scripts/tools/rust
       - uses: actions/download-artifact@v7
         with:
           pattern: programs-*
@@ -93,7 +93,7 @@ jobs:
           : "${GPG_PRIVATE_KEY:?set this secret as docs/releasing.md describes}"
           gpg --batch --import <<<"$GPG_PRIVATE_KEY"
           fingerprint=$(gpg --list-secret-keys --with-colons | awk -F : '$1 == "fpr" && !seen++ { print $10 }')
-          GPG_FINGERPRINT=${fingerprint:?GPG_PRIVATE_KEY holds no private key} scripts/dist-assemble programs
+          GPG_FINGERPRINT=${fingerprint:?GPG_PRIVATE_KEY holds no private key} scripts/release/assemble programs
           mv "target/dist/${GITHUB_REF_NAME#v}" release
       - uses: actions/upload-artifact@v6
         with:
@@ -118,8 +118,8 @@ jobs:
           path: release
       - run: |
           for name in terraform tofu; do
-            engine=$(scripts/setup-engine "$name")
-            scripts/smoke-test "$engine" release
+            engine=$(scripts/tools/engine "$name")
+            scripts/checks/smoke-test "$engine" release
           done
 
   publish:
@@ -135,13 +135,13 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: scripts/setup-rust
+      - run: scripts/tools/rust
       - uses: actions/download-artifact@v7
         with:
           name: release
           path: release
       # Checked again, because this job can be rerun alone.
-      - run: scripts/check-release "$GITHUB_REF_NAME" >notes.md
+      - run: scripts/checks/release "$GITHUB_REF_NAME" >notes.md
         env:
           GH_TOKEN: ${{ github.token }}
       - uses: actions/attest-build-provenance@v3
@@ -165,7 +165,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: scripts/setup-rust
+      - run: scripts/tools/rust
       - uses: actions/checkout@v5
         with:
           repository: ${{ vars.MODULE_REPOSITORY }}
@@ -176,5 +176,5 @@ jobs:
         run: |
           git -C exported config user.name "$(git log -1 --format=%an)"
           git -C exported config user.email "$(git log -1 --format=%ae)"
-          scripts/export-module exported "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+          scripts/release/export-module exported "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
           git -C exported push --atomic origin HEAD "$GITHUB_REF_NAME"

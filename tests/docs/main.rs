@@ -42,7 +42,7 @@ fn keeps_pages_current() {
 #[test]
 fn keeps_released_schemas() {
     let lines = contract(&registry(), "ha");
-    tree::compare("contract", &repository().join("tests/contract"), &lines, |_| true);
+    tree::compare("contract", &repository().join("tests/fixtures/contract"), &lines, |_| true);
 }
 
 #[test]
@@ -109,9 +109,9 @@ fn accepts_provider_schema() {
 #[test]
 fn documents_every_rule() {
     let pages = pages(&sample::registry(), "sample", sample::example);
-    tree::compare("1", &repository().join("tests/snapshots/docs"), &pages, |_| true);
+    tree::compare("1", &repository().join("tests/fixtures/snapshots/docs"), &pages, |_| true);
     let lines = contract(&sample::registry(), "sample");
-    tree::compare("1", &repository().join("tests/snapshots/contract"), &lines, |_| true);
+    tree::compare("1", &repository().join("tests/fixtures/snapshots/contract"), &lines, |_| true);
     check_flaws(&sample::registry(), &[]);
 }
 

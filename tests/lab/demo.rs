@@ -4,7 +4,7 @@ use harness::lab::Lab;
 use harness::lab::control_plane::VERSION;
 use harness::lab::virtual_machine::{Image, VirtualMachine};
 
-const SCRIPT: &str = include_str!("../../scripts/name-server");
+const SCRIPT: &str = include_str!("../../scripts/lab/name-server");
 
 #[test]
 #[ignore = "emulates a machine for minutes: run by `make soak`"]

@@ -10,8 +10,8 @@ fn name() -> &'static str {
     if cfg!(target_arch = "aarch64") { "ha-agent_linux_arm64" } else { "ha-agent_linux_amd64" }
 }
 
-/// Returns the agent that `scripts/agents` has built, or else [the one next to the provider](built). The latter is ten times as large,
-/// which slows tests down because provider and agents hash it repeatedly.
+/// Returns the agent that `scripts/build/agents` has built, or else [the one next to the provider](built). The latter is ten times as
+/// large, which slows tests down because provider and agents hash it repeatedly.
 pub fn agent() -> PathBuf {
     let small = std::env::var_os("HA_AGENT_DIRECTORY").map(|it| Path::new(&it).join(name()));
     small.filter(|it| it.exists()).unwrap_or_else(built)

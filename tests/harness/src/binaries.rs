@@ -14,7 +14,7 @@ pub const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", 
 /// Returns the directory with the binaries of a version. If they are unavailable, records why and returns `None`, or panics if `CI` is
 /// set.
 pub fn binaries(name: &str, version: &str) -> Option<PathBuf> {
-    let output = Command::new(paths::script("lab-binaries"))
+    let output = Command::new(paths::script("lab/binaries"))
         .args([name, version])
         .current_dir(paths::repository())
         .output()
@@ -31,7 +31,7 @@ pub fn binaries(name: &str, version: &str) -> Option<PathBuf> {
 /// obtain the provider, records why and returns `None`, or panics if `CI` is set.
 pub fn provider(engine: Engine, source: &str) -> Option<PathBuf> {
     let (_, name) = source.split_once('/').expect("a source address has a namespace");
-    let output = Command::new(paths::script("lab-providers"))
+    let output = Command::new(paths::script("lab/providers"))
         .arg(name)
         .output()
         .expect("the script can be started");

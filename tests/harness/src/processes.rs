@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// Default timeout of waits. It is generous, because other tests keep the machine busy.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Returns `GOGC` of this test run, to pass on to servers that do not inherit it. `scripts/setup-go` explains the setting.
+/// Returns `GOGC` of this test run, to pass on to servers that do not inherit it. `scripts/tools/go` explains the setting.
 pub fn gogc() -> Option<String> {
     std::env::var("GOGC").ok()
 }

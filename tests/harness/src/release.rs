@@ -18,7 +18,7 @@ pub struct Release {
 impl Release {
     /// Builds a commit, unless the cache has it already.
     pub fn build(commit: &str) -> Self {
-        let directory = run(&paths::script("released-binaries"), &[commit]).unwrap();
+        let directory = run(&paths::script("lab/released-binaries"), &[commit]).unwrap();
         Self { directory: directory.trim().into() }
     }
 

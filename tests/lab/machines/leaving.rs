@@ -175,7 +175,7 @@ fn protects_quorum_in_terraform() {
 fn protects_quorum_in_terraform_with_actions() {
     if !Engine::Terraform.knows_actions() {
         return harness::skipped::record_or_fail_in_ci(
-            "this test needs Terraform 1.14; `scripts/setup-engine terraform actions` installs one",
+            "this test needs Terraform 1.14; `scripts/tools/engine terraform actions` installs one",
         );
     }
     protects_quorum(Engine::Terraform);

@@ -19,7 +19,7 @@ const SKIP: &str = "Sample API Server|establish an mTLS connection";
 #[ignore = "minutes: run by `make soak`"]
 fn passes_conformance_tests() {
     let Some(on) = hosts(Engine::Tofu, 3) else { return };
-    let built = run(&harness::paths::script("lab-conformance"), &[VERSION]);
+    let built = run(&harness::paths::script("lab/conformance"), &[VERSION]);
     let (built, at) = (built.unwrap().trim().to_owned(), &on.control_plane.on.at);
     let mut env = NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2)]);
     // Some tests fill the nodes.

@@ -1,4 +1,4 @@
-//! Tests of `examples/cluster` with real kubelets, containerd, kube-proxy, CoreDNS and flannel. `scripts/lab-pod-images` builds the
+//! Tests of `examples/cluster` with real kubelets, containerd, kube-proxy, CoreDNS and flannel. `scripts/lab/pod-images` builds the
 //! images.
 
 mod bastion;
@@ -31,7 +31,7 @@ use serde_json::{Value, json};
 
 use crate::examples::example;
 
-/// The release of containerd that `scripts/lab-runtime` builds.
+/// The release of containerd that `scripts/lab/runtime` builds.
 const CONTAINERD: &str = "2.3.4";
 const LIMIT: Duration = Duration::from_mins(3);
 
@@ -80,7 +80,7 @@ impl<'a> NodesEnv<'a> {
 
     /// Offers the releases of containerd, runc and the CNI plugins, and selects them for the pool.
     fn use_runtime_releases(&mut self) {
-        self.on.control_plane.offer_output_of("lab-runtime", &[]);
+        self.on.control_plane.offer_output_of("lab/runtime", &[]);
         self.pool["container_runtime"]["version"] = CONTAINERD.into();
         self.pool["container_runtime"]["runc_version"] = "1.4.3".into();
         self.pool["container_runtime"]["cni_plugins_version"] = "1.9.1".into();

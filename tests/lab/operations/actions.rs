@@ -65,7 +65,7 @@ fn invoke(on: &Stacked, action: &str) -> Run {
 fn invokes_each_action() {
     if !Engine::Terraform.knows_actions() {
         return harness::skipped::record_or_fail_in_ci(
-            "actions need Terraform 1.14; `scripts/setup-engine terraform actions` installs one",
+            "actions need Terraform 1.14; `scripts/tools/engine terraform actions` installs one",
         );
     }
     let Some(on) = Stacked::new(Engine::Terraform, 3) else { return };

@@ -233,7 +233,7 @@ mod tests {
     fn age(arguments: &[&str], input: &[u8]) -> Vec<u8> {
         let mut command = Command::new("age");
         command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn().expect("scripts/setup-debian installs age");
+        let mut child = command.spawn().expect("scripts/tools/debian installs age");
         let mut stdin = child.stdin.take().unwrap();
         let output = std::thread::scope(|scope| {
             scope.spawn(move || stdin.write_all(input).unwrap());

@@ -16,7 +16,7 @@
 //! | problem on the hosts | refusal | test on real hosts |
 //! |---|---|---|
 //! | files that the provider did not write | `ForeignFile` | `lab balancer::crud` |
-//! | a load balancer with another ID, or a newer record format | `Foreign`, `Newer` | `tests/load_balancer`, or planner only |
+//! | a load balancer with another ID, or a newer record format | `Foreign`, `Newer` | `tests/integration/load_balancer`, or planner only |
 //! | a port that is in use | `engine/preflight`, `PreflightError::Port` | `lab balancer::refusals` |
 //! | an open-file limit too low for `max_connections` | `OpenFileLimitTooLow` | planner only |
 //! | another machine holds the virtual IP, before or after | `AddressTaken`, `AddressShared` | `lab balancer::refusals` |
@@ -24,7 +24,7 @@
 //! | no interface in the network of the virtual IP | `NoNetwork` | `lab balancer::refusals` |
 //! | no binaries, and `install = "never"` | `NoPrograms` | `lab balancer::refusals` |
 //! | two nodes on the same machine | `SameMachine` | planner only |
-//! | a proxy that does not become ready | `DidNotComeUp` | `lab balancer::crud`, `tests/load_balancer` |
+//! | a proxy that does not become ready | `DidNotComeUp` | `lab balancer::crud`, `tests/integration/load_balancer` |
 //! | the only serving node would be stopped | `WouldStopLast` | planner only |
 
 use serde_json::{Value as Json, json};

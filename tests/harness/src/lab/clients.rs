@@ -70,7 +70,7 @@ impl Clients {
     }
 
     fn start_with(kubeconfig: &Path, place: &Place, options: &[&str]) -> Self {
-        let program = run(&paths::script("lab-clients"), &[]).unwrap();
+        let program = run(&paths::script("lab/clients"), &[]).unwrap();
         let mut command =
             Command::new(if matches!(place, Place::Pod(_)) { "nsenter" } else { program.trim() });
         match place {

@@ -199,7 +199,7 @@ pub fn written(key: &str, host: usize) -> Written<'_> {
 
 /// Links the archive of a version into `directory`, and adds it to the checksum file there. Returns the directory with its binaries.
 fn offer(directory: &Path, version: &str) -> PathBuf {
-    let home = run(&paths::script("lab-binaries"), &["etcd", version]).unwrap();
+    let home = run(&paths::script("lab/binaries"), &["etcd", version]).unwrap();
     let home = PathBuf::from(home.trim());
     let mut sums =
         File::options().create(true).append(true).open(directory.join("SHA256SUMS")).unwrap();

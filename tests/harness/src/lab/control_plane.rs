@@ -45,9 +45,9 @@ impl ControlPlaneEnv {
         self.offer_of("kubernetes", version);
     }
 
-    /// Like [`Self::offer`], for any name that `scripts/lab-binaries` knows.
+    /// Like [`Self::offer`], for any name that `scripts/lab/binaries` knows.
     pub fn offer_of(&self, name: &str, version: &str) {
-        self.offer_output_of("lab-binaries", &[name, version]);
+        self.offer_output_of("lab/binaries", &[name, version]);
     }
 
     /// Adds the files in the directory that a script prints to the artifacts.

@@ -42,7 +42,7 @@ pub fn install(lab: &Lab, host: usize, control_plane_version: &str) {
     lab.ssh(host, "apt-get update && apt-get install -y --no-install-recommends containerd containernetworking-plugins");
     fs::write(root.join("etc/containerd/config.toml"), CONTAINERD).unwrap();
     lab.ssh(host, "mkdir -p /opt/cni/bin && cp -u /usr/lib/cni/* /opt/cni/bin && sysctl net.ipv4.ip_forward=1 && systemctl restart containerd");
-    import(lab, host, "lab-pod-images", &[control_plane_version]);
+    import(lab, host, "lab/pod-images", &[control_plane_version]);
 }
 
 /// Imports the archive whose path a script prints.
@@ -70,7 +70,7 @@ impl<'a> Kubeadm<'a> {
             for &host in hosts {
                 scope.spawn(move || {
                     install(self.lab, host, VERSION);
-                    import(self.lab, host, "lab-kubeadm-images", &[VERSION, ETCD]);
+                    import(self.lab, host, "lab/kubeadm-images", &[VERSION, ETCD]);
                 });
             }
         });

@@ -81,17 +81,17 @@ impl Lab {
 
     /// Like [`Self::with_nodes`], with `docker-registry`, `tinyproxy` and `ufw` installed but not enabled.
     pub fn with_services(count: usize) -> Option<Self> {
-        Self::with_layer_of("lab-services", "nodes", count)
+        Self::with_layer_of("lab/services", "nodes", count)
     }
 
     /// Like [`Self::with_packages`], with needrestart in automatic mode, and the installed libc as a package in `/srv/libc6.deb`.
     pub fn with_needrestart(count: usize) -> Option<Self> {
-        Self::with_layer_of("lab-needrestart", "packages", count)
+        Self::with_layer_of("lab/needrestart", "packages", count)
     }
 
     /// Like [`Self::with_hosts`], with firewalld installed but not enabled.
     pub fn with_firewalld(count: usize) -> Option<Self> {
-        Self::with_layer_of("lab-firewalld", "balancers", count)
+        Self::with_layer_of("lab/firewalld", "balancers", count)
     }
 
     /// Starts hosts with the layer whose path a script prints, on top of the layer `below`.
@@ -117,7 +117,7 @@ impl Lab {
             return Err("the lab needs root".into());
         }
         // The script prints the path of the image, and builds it only if it is missing.
-        let image = &paths::script("lab-image");
+        let image = &paths::script("lab/image");
         let image = run(image, &[&[suite], layers].concat())?;
         let image = Path::new(image.trim());
         let layers: Vec<_> = layers.iter().map(|it| image.join(it).display().to_string()).collect();

@@ -1,4 +1,4 @@
-//! Nodes on lab hosts, and pods on them. `scripts/lab-pod-images` builds the images.
+//! Nodes on lab hosts, and pods on them. `scripts/lab/pod-images` builds the images.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub fn try_kubectl(cluster: &Cluster, line: &str) -> Result<String, String> {
 
 /// Returns the path of the archive with the images for a version of Kubernetes.
 pub fn images(version: &str) -> String {
-    run(&paths::script("lab-pod-images"), &[version]).unwrap().trim().to_owned()
+    run(&paths::script("lab/pod-images"), &[version]).unwrap().trim().to_owned()
 }
 
 /// Returns `image_archives` for a version of Kubernetes.

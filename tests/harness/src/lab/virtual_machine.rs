@@ -56,22 +56,22 @@ pub struct Image {
 impl Image {
     /// Builds a worker node for a version of Kubernetes. If this machine cannot, records why and returns `None`, as all constructors do.
     pub fn new(version: &str) -> Option<Self> {
-        Self::build(Platform::AppArmor, "lab-vm", &[version])
+        Self::build(Platform::AppArmor, "lab/vm", &[version])
     }
 
     /// Builds a machine with HAProxy and keepalived that enforces SELinux.
     pub fn with_selinux() -> Option<Self> {
-        Self::build(Platform::Selinux, "lab-confined", &[])
+        Self::build(Platform::Selinux, "lab/confined", &[])
     }
 
     /// Builds the same machine with AppArmor instead.
     pub fn with_apparmor() -> Option<Self> {
-        Self::build(Platform::AppArmor, "lab-confined", &[])
+        Self::build(Platform::AppArmor, "lab/confined", &[])
     }
 
     /// Builds an arm64 machine for a version of etcd.
     pub fn arm64(version: &str) -> Option<Self> {
-        Self::build(Platform::Arm64, "lab-arm64", &[version])
+        Self::build(Platform::Arm64, "lab/arm64", &[version])
     }
 
     fn build(platform: Platform, script: &str, arguments: &[&str]) -> Option<Self> {

@@ -1,4 +1,4 @@
-// Pins the CNI reference plugins that the provider installs, for `scripts/lab-runtime`.
+// Pins the CNI reference plugins that the provider installs, for `scripts/lab/runtime`.
 module tools/cni-plugins
 
 go 1.24.2

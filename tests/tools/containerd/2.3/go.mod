@@ -1,4 +1,4 @@
-// Pins containerd, for `scripts/lab-runtime`.
+// Pins containerd, for `scripts/lab/runtime`.
 module tools/containerd
 
 go 1.26.3

@@ -1,4 +1,4 @@
-// Pins runc, for `scripts/lab-runtime`.
+// Pins runc, for `scripts/lab/runtime`.
 module tools/runc
 
 go 1.24.0

@@ -1,4 +1,4 @@
-//! Tests of the page check on synthetic pages. Tests with real snapshots are in `tests/etcd`.
+//! Tests of the page check on synthetic pages. Tests with real snapshots are in `tests/integration/etcd`.
 
 use std::io;
 

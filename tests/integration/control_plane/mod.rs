@@ -1,0 +1,26 @@
+//! End-to-end tests of control planes with Terraform or OpenTofu, local hosts, real etcd and real Kubernetes.
+//!
+//! Without the binaries (`scripts/lab/binaries kubernetes 1.37.3`, and etcd 3.7.4) the tests print a notice and are skipped, or fail if
+//! the environment variable CI is set. Each scenario runs with one engine: faster tests cover the differences between engines.
+
+mod account_issuers;
+mod ca_rotation;
+mod company;
+mod credentials;
+mod foreign_snapshot;
+mod lifecycle;
+mod lockouts;
+mod login;
+mod module_inputs;
+mod monitoring;
+mod nodes;
+mod one_node;
+mod providers;
+mod published;
+mod recovery;
+mod restores;
+mod rotations;
+mod sequences;
+mod upgrades;
+mod versions;
+mod way_back;
