@@ -64,6 +64,8 @@ pub(super) async fn run(root: &Root, settings: &Approver) {
                 log(&line);
                 logged = line;
             }
+        } else {
+            logged.clear();
         }
         sleep(POLL_INTERVAL).await;
     }
