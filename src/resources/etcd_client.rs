@@ -14,7 +14,7 @@ use crate::actions::Issued;
 use crate::actions::etcd::issue;
 use crate::attributes::etcd_access::{EtcdAccessModel, open};
 use crate::provider::{Client, Ha};
-use crate::validation::client_certificate::unsigned;
+use crate::validation::client_certificate::{self, unsigned};
 
 const TTL: Duration = Duration::from_hours(1);
 
@@ -28,9 +28,9 @@ model! {
         /// The `access` attribute of an `ha_etcd_cluster`.
         cluster: Value<EtcdAccessModel> = required().from_resource(),
         /// Common name of the certificate. etcd uses it as the user name if authentication is enabled.
-        user: Value<String> = optional().default("root").check(crate::validation::client_certificate::user()).check(text("a name other than `kube-apiserver-etcd-client`, which is reserved for API servers", |it| it != ETCD_CLIENT)),
+        user: Value<String> = optional().default("root").check(client_certificate::user()).check(text("a name other than `kube-apiserver-etcd-client`, which is reserved for API servers", |it| it != ETCD_CLIENT)),
         /// How long the certificate is valid, from `10m` to `24h`.
-        ttl: Value<Duration> = optional().default("1h").check(crate::validation::client_certificate::ttl()),
+        ttl: Value<Duration> = optional().default("1h").check(client_certificate::ttl()),
         /// Client URLs of the members.
         endpoints: Value<Vec<Value<String>>> = computed(),
         /// Certificate of the cluster's CA, in PEM format.

@@ -17,10 +17,11 @@ use crate::attributes::control_plane_access::{
     ControlPlaneAccessModel, ControlPlaneClusterModel, open, open_cluster,
 };
 use crate::attributes::kubeconfig::{
-    ClientSubject, Server, credentials, discovered_credentials, file,
+    self, ClientSubject, Server, credentials, discovered_credentials, file,
 };
 use crate::attributes::timestamp::timestamp;
 use crate::provider::{Client, Ha, Unresolved};
+use crate::validation::client_certificate;
 
 const TTL: Duration = Duration::from_hours(1);
 /// A name that the certificate of every API server has.
@@ -44,11 +45,11 @@ model! {
         /// plan of a CA rotation, there are no credentials before the apply.
         control_plane: Value<ControlPlaneAccessModel> = optional().from_resource(),
         /// User name in Kubernetes.
-        user: Value<String> = optional().default("admin").check(crate::validation::client_certificate::user()),
+        user: Value<String> = optional().default("admin").check(client_certificate::user()),
         /// Kubernetes groups of the user. Members of `ha:cluster-admins` have full access; `system:masters` is not allowed.
-        groups: Value<BTreeSet<String>> = optional().default(crate::attributes::kubeconfig::administrators()).check(crate::attributes::kubeconfig::groups()),
+        groups: Value<BTreeSet<String>> = optional().default(kubeconfig::administrators()).check(kubeconfig::groups()),
         /// Lifetime of the certificate, from `10m` to `24h`.
-        ttl: Value<Duration> = optional().default("1h").check(crate::validation::client_certificate::ttl()),
+        ttl: Value<Duration> = optional().default("1h").check(client_certificate::ttl()),
         /// Address of the Kubernetes API in the kubeconfig, as `host:port`. Default: the endpoint of the control plane. Use one of the
         /// control plane's `api_servers` to bypass the load balancer.
         endpoint: Value<String> = optional().check(text("`host:port`, such as `api.example.test:6443`", |it| it.parse::<Endpoint>().is_ok())),

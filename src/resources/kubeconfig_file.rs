@@ -25,10 +25,11 @@ use crate::actions::control_plane::ADMINISTRATORS;
 use crate::actions::local_file::{create_file, read_file, remove_file, replace_file};
 use crate::attributes::control_plane_access::ControlPlaneAccessModel;
 use crate::attributes::kubeconfig::{
-    ClientSubject, Credentials, Server, credentials, credentials_in, file,
+    self, ClientSubject, Credentials, Server, credentials, credentials_in, file,
 };
 use crate::attributes::timestamp::timestamp;
 use crate::provider::{Client, Ha};
+use crate::validation::client_certificate;
 
 model! {
     /// A kubeconfig file on the machine that runs Terraform, with its own client key and certificate.
@@ -46,11 +47,11 @@ model! {
         /// same user and control plane.
         path: Value<String> = required().replaces().check(not_empty()),
         /// User name in Kubernetes.
-        user: Value<String> = optional().default("admin").changes_online().check(crate::validation::client_certificate::user()),
+        user: Value<String> = optional().default("admin").changes_online().check(client_certificate::user()),
         /// Kubernetes groups of the user. Members of `ha:cluster-admins` have full access; `system:masters` is not allowed.
-        groups: Value<BTreeSet<String>> = optional().default(crate::attributes::kubeconfig::administrators()).changes_online().check(crate::attributes::kubeconfig::groups()),
+        groups: Value<BTreeSet<String>> = optional().default(kubeconfig::administrators()).changes_online().check(kubeconfig::groups()),
         /// Lifetime of the certificate, from `10m` to `24h`.
-        ttl: Value<Duration> = optional().default("24h").same_when(same_duration).changes_online().check(crate::validation::client_certificate::ttl()),
+        ttl: Value<Duration> = optional().default("24h").same_when(same_duration).changes_online().check(client_certificate::ttl()),
         /// Expiry time of the certificate, such as `2027-02-03T04:05:06Z`.
         expires_at: Value<String> = computed(),
         /// Problems that the next apply would repair, one sentence each. Empty if there are none.

@@ -44,8 +44,8 @@ model! {
         /// Key of the member whose data is kept, with `from = "survivor"`. Required if the members have different data and no majority
         /// agrees. The data of the other members is set aside, so `discard_current_data` is not needed.
         member: Value<String> = optional().check(text("a key of `members`", |it| it.parse::<Name>().is_ok())),
-        /// Name of an entry in the provider's `object_stores`. The first host that can reach the store downloads the snapshot, and
-        /// receives the credentials only for that download. Set exactly one of `store`, `file` and `directory`.
+        /// Name of an entry in the provider's `object_stores`. The hosts download the snapshot from it, and receive the credentials
+        /// only for that download. Set exactly one of `store`, `file` and `directory`.
         store: Value<String> = optional(),
         /// Path of a snapshot on the machine that runs Terraform: one of `ha_etcd_backup`, of `etcdctl snapshot save`, or of K3s or
         /// RKE2. Compression and age encryption are recognised by content; an encrypted file needs the provider's `recovery_identity`.

@@ -30,7 +30,8 @@ pub enum Refusal {
     TooManyMembers(usize),
     /// A new cluster would have an even number of members.
     #[error(
-        "every new or restored cluster needs 1, 3, 5 or 7 members, but `members` has {0}: add or remove one, because an even number tolerates no more failures than one member fewer"
+        "every new or restored cluster needs 1, 3, 5 or 7 members, but `members` has {0}: add or remove one, because an even \
+         number tolerates no more failures than one member fewer"
     )]
     EvenStart(usize),
     /// A member's address cannot be reached by other members.
