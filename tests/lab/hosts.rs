@@ -8,11 +8,13 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use harness::engine::Engine;
 use harness::lab::cgroup;
 use harness::lab::claim::{links_with, mounts_below};
 use harness::lab::network::End;
 use harness::lab::program::{text, within};
-use harness::lab::{ECHO_PASSWORD, Lab};
+use harness::lab::stacked::Stacked;
+use harness::lab::{ECHO_PASSWORD, Lab, nodes};
 
 /// Returns true if one host can ping another.
 fn pings(lab: &Lab, from: usize, to: usize) -> bool {
@@ -367,15 +369,37 @@ fn cleans_up_killed_labs() {
     assert!(own.is_reachable(0));
 }
 
-/// Provides three hosts for manual experiments, until the printed key file is deleted.
+/// Provides five hosts that can become nodes, for manual experiments, until the printed key file is deleted.
 #[test]
 #[ignore = "waits for a person"]
 fn offers_hosts_for_manual_use() {
-    let Some(lab) = Lab::with_packages(3) else { return };
-    let (key, addresses) = (lab.key(), [0, 1, 2].map(|it| lab.address(it)));
+    const COUNT: usize = 5;
+    let Some(on) = Stacked::with_nodes(Engine::Terraform, COUNT) else { return };
+    let lab = on.lab();
+    let key = lab.key();
+    let addresses: Vec<_> = (0..COUNT).map(|host| lab.address(host)).collect();
+    let switch = |host: usize| lab.directory().join(format!("off-{}", addresses[host]));
     eprintln!("hosts: {addresses:?}, free address: {}", lab.virtual_ip());
     eprintln!("host keys: {}", lab.known_hosts().display());
+    eprintln!(
+        "`artifacts.directory`, with kubectl: {}",
+        on.env.control_plane.on.artifacts().display()
+    );
+    eprintln!("`node_pool` for hosts that are containers: {}", nodes::pool());
+    eprintln!("a host has no power while a file like this exists: {}", switch(0).display());
     eprintln!("key of root; delete it to end the hosts: {}", key.display());
-    let is_over = || (!key.exists()).then_some(());
-    harness::processes::until_within(Duration::from_hours(8), "the key is deleted", is_over);
+
+    let mut has_power = [true; COUNT];
+    while key.exists() {
+        for (host, has_power) in has_power.iter_mut().enumerate() {
+            let gets_power = !switch(host).exists();
+            if *has_power && !gets_power {
+                lab.cut_power(host);
+            } else if !*has_power && gets_power {
+                lab.start(host);
+            }
+            *has_power = gets_power;
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
 }
