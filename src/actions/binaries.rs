@@ -100,12 +100,14 @@ impl Programs {
     pub(super) async fn replace_outdated(
         &self,
         fleet: &mut Fleet,
-        hosts: &[&str],
+        hosts: &[impl ToString],
         binaries: Binaries<'_>,
         version: &impl ToString,
     ) -> Result<(), HostError> {
-        let (keys, version) =
-            (hosts.iter().copied().map(FleetKey::from).collect(), version.to_string());
+        let (keys, version) = (
+            hosts.iter().map(|host| FleetKey::from(&host.to_string())).collect(),
+            version.to_string(),
+        );
         let done = fleet.some(&keys, async |_, host| {
             let projects = vec![binaries.project().name().to_owned()];
             let facts = host.facts(FactsRequest { projects, ..FactsRequest::default() }).await?;

@@ -1,13 +1,10 @@
 //! Parallel connections, locks and calls to the hosts of one resource during one run.
-#![expect(
-    clippy::disallowed_methods,
-    reason = "remembers for how long a host has been unreachable"
-)]
+#![expect(clippy::disallowed_methods, reason = "measures how long the locks take")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
@@ -15,16 +12,13 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use host::{Host, HostError, Hosts, Lease, Locked, Target, Transport, WaitPolicy};
 use planner::health::Unusable;
 use tokio::time::{Instant, sleep};
-use tracing::{info, warn};
+use tracing::warn;
 
 use super::converge::log_if_slow;
 use super::failures::chain;
+use super::fleet_member::Member;
 use super::gather::gather;
-use super::last_logged::LastLogged;
-use super::{Answers, Failures, FleetKey, Stopped, unusable};
-
-/// Time for which a run keeps regarding a host as unreachable before it asks the connection pool again.
-const RECONNECT_DELAY: Duration = Duration::from_secs(10);
+use super::{Answers, Failures, FleetKey, Stopped};
 
 /// Number of retries for an interrupted observation. A broken connection may take a moment to be detected as closed.
 const RETRIES: u32 = 3;
@@ -39,39 +33,13 @@ pub struct Fleet {
     witnesses: Option<Box<Fleet>>,
 }
 
-#[derive(Debug)]
-struct Member {
-    key: FleetKey,
-    failures: Failures,
-    lease: Lease,
-    /// True if the last attempt to lock the host succeeded. If such a host disappears, it may be rebooting, so the run waits for it for
-    /// the boot timeout of its connection.
-    is_expected: bool,
-    /// The time and the failure of the last connection attempt, if the host was unreachable.
-    unreachable: Mutex<Option<(Instant, Unusable)>>,
-    /// The reason why the run treats the host as unreachable, whether or not it answers.
-    set_aside: Option<Unusable>,
-    /// The last logged error of [`Fleet::each`], other than an unreachable host.
-    observation_error: LastLogged,
-    /// The SSH host key that was verified during a call without a lock.
-    host_key: OnceLock<String>,
-}
-
 impl Fleet {
     /// Creates a fleet without contacting any host. `lock` names the lock that prevents concurrent runs on the same resource.
     pub fn new(hosts: Arc<Hosts>, targets: BTreeMap<FleetKey, Target>, lock: &str) -> Self {
         let failures = Failures::default();
         let member = |(key, target): (FleetKey, Target)| {
-            let member = Member {
-                key: key.clone(),
-                failures: failures.clone(),
-                lease: Lease::new(Arc::clone(&hosts), target, lock.to_owned()),
-                is_expected: false,
-                unreachable: Mutex::default(),
-                set_aside: None,
-                observation_error: LastLogged::default(),
-                host_key: OnceLock::new(),
-            };
+            let lease = Lease::new(Arc::clone(&hosts), target, lock.to_owned());
+            let member = Member::new(key.clone(), failures.clone(), lease);
             (key, member)
         };
         let members = targets.into_iter().map(member).collect();
@@ -323,87 +291,10 @@ impl Fleet {
     }
 }
 
-impl Member {
-    fn wait_policy(&self) -> WaitPolicy {
-        if !self.is_expected {
-            return WaitPolicy::Once;
-        }
-        WaitPolicy::Boot(Instant::now() + self.lease.target().boot_wait())
-    }
-
-    async fn ask<T, F, A>(&mut self, key: &FleetKey, ask: &F) -> Result<T, HostError>
-    where
-        F: Fn(FleetKey, Locked) -> A,
-        A: Future<Output = Result<T, HostError>>,
-    {
-        let host = self.locked(self.wait_policy()).await?;
-        ask(key.to_owned(), host).await
-    }
-
-    async fn locked(&mut self, wait_policy: WaitPolicy) -> Result<Locked, HostError> {
-        if wait_policy == WaitPolicy::Once || self.set_aside.is_some() {
-            self.fail_if_recently_unreachable()?;
-        }
-        let locked = self.lease.locked(wait_policy).await;
-        self.is_expected = locked.is_ok();
-        self.remember(&locked);
-        locked
-    }
-
-    /// Fails if the host is set aside, or was found unreachable less than `RECONNECT_DELAY` ago.
-    fn fail_if_recently_unreachable(&self) -> Result<(), HostError> {
-        let recent =
-            self.unreachable().clone().filter(|(since, _)| since.elapsed() < RECONNECT_DELAY);
-        let Some(reason) = self.set_aside.clone().or(recent.map(|(_, reason)| reason)) else {
-            return Ok(());
-        };
-        Err(HostError::Unreachable {
-            host: self.lease.target().name.clone(),
-            source: reason.into(),
-        })
-    }
-
-    /// Stores the outcome of a connection attempt. Logs only changes: the host became unreachable, its error changed, or it answers again.
-    fn remember<T>(&self, tried: &Result<T, HostError>) {
-        let error = tried.as_ref().err().filter(|it| matches!(it, HostError::Unreachable { .. }));
-        self.failures.note(&self.key, error);
-        let error = error.map(unusable);
-        let mut unreachable = self.unreachable();
-        if unreachable.as_ref().map(|(_, previous)| previous) != error.as_ref() {
-            let host = &self.lease.target().name;
-            if let Some(error) = &error {
-                warn!(%host, %error, "the host is unreachable");
-            } else {
-                info!(%host, "the host is reachable again");
-            }
-        }
-        *unreachable = error.map(|it| (Instant::now(), it));
-    }
-
-    /// Stores the outcome of an observation. Logs its error, unless the previous observation failed in the same way or the host is
-    /// unreachable.
-    fn note_observation(&mut self, error: Option<&HostError>) {
-        self.failures.note(&self.key, error);
-        match error {
-            None => self.observation_error.clear(),
-            Some(HostError::Unreachable { .. }) => {}
-            Some(error) => {
-                let text = chain(error);
-                if self.observation_error.update(&text) {
-                    warn!(host = %error.host(), error = text, "could not observe the host");
-                }
-            }
-        }
-    }
-
-    fn unreachable(&self) -> MutexGuard<'_, Option<(Instant, Unusable)>> {
-        self.unreachable.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test chooses a time limit")]
 mod tests {
+    use std::sync::Mutex;
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::time::Duration;
 
@@ -412,6 +303,7 @@ mod tests {
     use tokio::io::{DuplexStream, duplex};
 
     use super::*;
+    use crate::engine::fleet_member::RECONNECT_DELAY;
     use crate::engine::most_severe;
 
     fn fleet(caller: &str, fakes: &[FakeHost]) -> Fleet {

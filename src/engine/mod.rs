@@ -12,6 +12,7 @@ mod converge;
 mod failures;
 mod fleet;
 mod fleet_key;
+mod fleet_member;
 mod gather;
 mod last_logged;
 mod poll;

@@ -79,6 +79,7 @@ mod tests {
     use crate::provider::tests::{USUAL, client};
 
     #[tokio::test(start_paused = true)]
+    #[allow(clippy::disallowed_methods, reason = "the test chooses a time limit")]
     async fn reuses_check_once_and_only_for_same_hosts() {
         let fakes = ["10.0.0.1", "10.0.0.2"].map(|it| (it.to_owned(), FakeHost::new(it)));
         let mut client = client(json!({"ssh": {"agent": true}}), USUAL);

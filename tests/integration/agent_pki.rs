@@ -271,7 +271,7 @@ async fn refuses_unsafe_request() {
         it.csr.replace_range(end..=end, sign);
     };
     check(&forge, no_csr).await;
-    let of_rsa = include_str!("fixtures/pki/rsa.csr");
+    let of_rsa = include_str!("../fixtures/pki/rsa.csr");
     check(&|it| it.csr = of_rsa.to_owned(), no_csr).await;
 }
 

@@ -1,21 +1,23 @@
-//! The wait for a new learner to serve.
+//! A new learner: its addition, its start, and the wait until it serves.
 //!
 //! A starting member proposes its name to the cluster, and serves clients once it has applied that entry (`publishV3` in
 //! server/etcdserver/server.go). The snapshot that the leader sends to a learner often contains the entry already. The learner then
 //! never applies it, and proposes again only after its request timeout of 7 s. A restart ends that wait, and affects no voter.
 #![expect(clippy::disallowed_methods, reason = "measures the latency of a request")]
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use clients::etcd::{Api, Credentials, health};
 use host::messages::service_request::Action;
 use host::{Host, HostError};
-use planner::etcd::MemberId;
+use planner::etcd::{MemberId, Name, PeerUrl};
 use tokio::select;
 use tokio::time::{Instant, sleep};
 
 use super::EtcdCluster;
+use super::initial::Initial;
 use super::members::ask_through;
 use super::space::database_directory;
 use crate::engine::{FleetKey, poll_until};
@@ -27,13 +29,54 @@ const GRACE: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(100);
 
 impl EtcdCluster<'_> {
+    pub(super) async fn add_learner(
+        &mut self,
+        name: &Name,
+        peer_url: &PeerUrl,
+    ) -> Result<(), HostError> {
+        self.check_routes_of(name).await?;
+        let address = self.layouts[name.as_str()].placement.address;
+        let keys = BTreeSet::from([FleetKey::current(name)]);
+        self.edit_journals(&keys, |_, it| it.reported = Some(address)).await?;
+        let (api, host) = self.voter(MemberId(0))?;
+        let added = api.add_learner(peer_url.as_str()).await;
+        added.map_err(|it| self.change_error(host, "add an etcd learner", it))
+    }
+
+    pub(super) async fn start_learner(&mut self, name: &Name) -> Result<(), HostError> {
+        let list = self.list_members().await?;
+        let layout = self.layouts[name.as_str()].clone();
+        let own = |member: &&clients::etcd::Member| {
+            member.is_learner && member.peer_urls.iter().any(|it| it == layout.peer_url.as_str())
+        };
+        let observation = self.observations.get(name.as_str());
+        let on_disk = observation.and_then(|it| it.facts.on_disk);
+        let is_empty = observation.is_some_and(|it| it.facts.data.is_none());
+        let (Some(learner), Some(on_disk), true) =
+            (list.members.iter().find(own), on_disk, is_empty)
+        else {
+            let (host, call) = (layout.host.clone(), "start the etcd learner".to_owned());
+            let reason =
+                "it is no longer in the member list, or the host already has etcd data".to_owned();
+            return Err(HostError::Failed { host, call, reason });
+        };
+        let keys = BTreeSet::from([FleetKey::current(name)]);
+        let (cluster, member) = (list.cluster, learner.id);
+        self.edit_journals(&keys, |_, it| {
+            (it.cluster, it.member) = (Some(cluster), Some(member));
+        })
+        .await?;
+        self.clear_wal_dir(&keys, learner.id).await?;
+        let members = Self::listed(&list, Some(&layout));
+        let initial = Initial::new(&self.run_config.desired, &self.token(), &members, false);
+        self.write_units(&keys, on_disk.version, Some(initial)).await?;
+        self.start(&keys, Action::Start, Some(on_disk.version)).await?;
+        self.await_learner(&FleetKey::current(name), member).await
+    }
+
     /// Waits briefly for the learner that was just started on the host `key`, and restarts it if it has caught up but does not serve.
     /// The next observation shows the result in any case.
-    pub(super) async fn await_learner(
-        &mut self,
-        key: &FleetKey,
-        member: u64,
-    ) -> Result<(), HostError> {
+    async fn await_learner(&mut self, key: &FleetKey, member: u64) -> Result<(), HostError> {
         let (Some(credentials), Ok((voter, _))) =
             (self.credentials.clone(), self.voter(MemberId(0)))
         else {

@@ -192,7 +192,7 @@ impl EtcdCluster<'_> {
         most_severe(done.await).map(drop)
     }
 
-    fn token(&self) -> Token {
+    pub(super) fn token(&self) -> Token {
         let token = self.observations.values().find_map(|it| it.host_state.token.clone());
         Token(token.unwrap_or_default())
     }
@@ -204,7 +204,10 @@ impl EtcdCluster<'_> {
 
     /// Returns the peer URLs of the listed members by name. The entry with the peer URL of `new_member`, which has no name yet, gets the
     /// name of `new_member`.
-    fn listed(list: &Members, new_member: Option<&HostLayout>) -> BTreeMap<Name, PeerUrl> {
+    pub(super) fn listed(
+        list: &Members,
+        new_member: Option<&HostLayout>,
+    ) -> BTreeMap<Name, PeerUrl> {
         let entry = |it: &clients::etcd::Member| {
             let url = PeerUrl::listed(it.peer_urls.first()?);
             let name = match new_member {
@@ -318,47 +321,6 @@ impl EtcdCluster<'_> {
             self.write_units(&keys, version, Some(initial.clone())).await?;
         }
         Ok(())
-    }
-
-    async fn add_learner(&mut self, name: &Name, peer_url: &PeerUrl) -> Result<(), HostError> {
-        self.check_routes_of(name).await?;
-        let address = self.layouts[name.as_str()].placement.address;
-        let keys = BTreeSet::from([FleetKey::current(name)]);
-        self.edit_journals(&keys, |_, it| it.reported = Some(address)).await?;
-        let (api, host) = self.voter(MemberId(0))?;
-        let added = api.add_learner(peer_url.as_str()).await;
-        added.map_err(|it| self.change_error(host, "add an etcd learner", it))
-    }
-
-    async fn start_learner(&mut self, name: &Name) -> Result<(), HostError> {
-        let list = self.list_members().await?;
-        let layout = self.layouts[name.as_str()].clone();
-        let own = |member: &&clients::etcd::Member| {
-            member.is_learner && member.peer_urls.iter().any(|it| it == layout.peer_url.as_str())
-        };
-        let observation = self.observations.get(name.as_str());
-        let on_disk = observation.and_then(|it| it.facts.on_disk);
-        let is_empty = observation.is_some_and(|it| it.facts.data.is_none());
-        let (Some(learner), Some(on_disk), true) =
-            (list.members.iter().find(own), on_disk, is_empty)
-        else {
-            let (host, call) = (layout.host.clone(), "start the etcd learner".to_owned());
-            let reason =
-                "it is no longer in the member list, or the host already has etcd data".to_owned();
-            return Err(HostError::Failed { host, call, reason });
-        };
-        let keys = BTreeSet::from([FleetKey::current(name)]);
-        let (cluster, member) = (list.cluster, learner.id);
-        self.edit_journals(&keys, |_, it| {
-            (it.cluster, it.member) = (Some(cluster), Some(member));
-        })
-        .await?;
-        self.clear_wal_dir(&keys, learner.id).await?;
-        let members = Self::listed(&list, Some(&layout));
-        let initial = Initial::new(&self.run_config.desired, &self.token(), &members, false);
-        self.write_units(&keys, on_disk.version, Some(initial)).await?;
-        self.start(&keys, Action::Start, Some(on_disk.version)).await?;
-        self.await_learner(&FleetKey::current(name), member).await
     }
 
     async fn remove(&mut self, member: MemberId, is_learner: bool) -> Result<(), HostError> {

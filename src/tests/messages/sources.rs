@@ -47,9 +47,23 @@ const WITHOUT_SAMPLE: &[&str] = &[
     "the connection broke",
 ];
 
+/// Returns the line with its first letter in lower case.
+fn in_lower_case(line: &str) -> String {
+    let mut line = s(line);
+    if let Some(first) = line.get_mut(..1) {
+        first.make_ascii_lowercase();
+    }
+    line
+}
+
 /// Returns the location and text of each message in the sources that none of the `shown` messages matches.
 pub(super) fn missing<'a>(shown: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let shown: Vec<_> = shown.collect();
+    // A detail is shown with a capital letter that its source may not have.
+    let with_lower_case =
+        |message: &str| message.lines().map(in_lower_case).collect::<Vec<_>>().join("\n");
+    let variants: Vec<_> =
+        shown.flat_map(|message| [s(message), with_lower_case(message)]).collect();
+    let shown: Vec<_> = variants.iter().map(String::as_str).collect();
     let mut found = Vec::new();
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut paths: Vec<PathBuf> = SOURCES.iter().map(|it| root.join(it)).collect();

@@ -49,7 +49,8 @@ impl Minors {
         self.written() < self.on_disk
     }
 
-    /// Returns true if [`Self::written`] is known to describe the data that etcd has now, and not the data before a restore.
+    /// Returns true if [`Self::written`] is known to describe the data that etcd has now, and not the data before a restore. A
+    /// record below the version of the unit has already been lowered by that restore.
     fn knows_data(self) -> bool {
         !self.predates_restore || self.is_ahead_of_data()
     }
@@ -102,7 +103,7 @@ fn record(view: &View, minor: u16, is_due: impl Fn(Minors) -> bool) -> PhaseResu
     (!hosts.is_empty()).then_some(Next::Act(Step::RecordMinor { hosts, minor, from: None }))
 }
 
-/// Returns the step for a node that was unreachable while a restore brought back the data of an earlier minor version.
+/// Returns the step that lowers the record of the nodes that missed a restore to an earlier minor version, and stops their components.
 fn follow_restore(view: &View) -> Option<Step> {
     let minor = of_started_nodes(view)
         .filter(|minors| minors.knows_data())
@@ -144,7 +145,7 @@ fn is_upgrade_undone(view: &View, minor: u16) -> bool {
 }
 
 /// Returns what must happen before a step that lets an API server act as a higher minor version: a snapshot in this run if it is the
-/// first such API server, and a record on each node.
+/// first such API server, and a record on each node. Refuses to skip a minor version.
 pub(super) fn protect(view: &View, step: &Step) -> PhaseResult {
     let minor = deployed_by(view, step)?;
     let written = highest_written(view)?;
@@ -155,6 +156,7 @@ pub(super) fn protect(view: &View, step: &Step) -> PhaseResult {
     // An earlier run may have recorded `minor` and then failed. Its snapshot lacks all writes since, so the records do not decide.
     let from = highest_deployed(view).map_or(written, |deployed| deployed.min(written));
     if from < minor && !view.observed.has_upgrade_snapshot {
+        // With `from`, the step takes the snapshot first.
         let hosts = view.names_of(has_started);
         return Some(Next::Act(Step::RecordMinor { hosts, minor, from: Some(from) }));
     }

@@ -99,7 +99,7 @@ fn remedy(view: &View, member_view: &MemberView) -> Option<Step> {
             peer_url,
         });
     }
-    let version = needs_settings(facts, view.desired.version, Some(view.cluster))?;
+    let version = version_to_reconfigure(facts, view.desired.version, Some(view.cluster))?;
     Some(reconfigure(member_view.name, facts, version))
 }
 
@@ -155,8 +155,12 @@ fn start(view: &View, degraded: &[(&Name, &Facts)]) -> PhaseResult {
 /// Returns the version with which to reconfigure an unhealthy member, or `None` if its settings are current.
 ///
 /// The desired settings are applied before a restart because they may fix the problem. So is another patch release. Another minor
-/// version requires a regular upgrade, unless the healthy members show that `cluster` has it.
-fn needs_settings(facts: &Facts, wanted: Version, cluster: Option<&Cluster>) -> Option<Version> {
+/// version requires a regular upgrade, unless the cluster already runs that version. `cluster` is `None` without a quorum.
+fn version_to_reconfigure(
+    facts: &Facts,
+    wanted: Version,
+    cluster: Option<&Cluster>,
+) -> Option<Version> {
     let Some(on_disk) = facts.on_disk else {
         return Some(facts.installed.first().copied().unwrap_or(wanted));
     };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{correct_owner, needs_settings, reconfigure};
+use super::{correct_owner, reconfigure, version_to_reconfigure};
 use crate::Next;
 use crate::etcd::bootstrap::names_of;
 use crate::etcd::damage::{is_damaged, refuse_rebuild};
@@ -132,7 +132,7 @@ fn relocate(desired: &Desired, observed: &Observed, name: &Name, facts: &Facts) 
     if reported != specified || may_find_leader {
         return None;
     }
-    let version = needs_settings(facts, desired.version, None)?;
+    let version = version_to_reconfigure(facts, desired.version, None)?;
     Some(Next::Act(reconfigure(name, facts, version)))
 }
 
