@@ -26,7 +26,7 @@ const SOURCES: &[&str] = &["src", "crates"];
 const EXCLUDED: &[&str] = &[
     "ha-agent", "pages",
     "api", "isolate.rs", "log", "model", "serve", "service", "types.rs", "value", "wire",
-    "support", "operate", "inventory.rs",
+    "support", "operate", "inventory.rs", "known_layer.rs",
     "examples", "fake", "fake.rs", "fake_engine", "fault_injection", "messages", "simulate", "tables", "testkit", "tests", "tests.rs",
 ];
 

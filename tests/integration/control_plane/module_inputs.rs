@@ -159,7 +159,7 @@ fn gives_workers_their_addresses_and_keeps_others_known() {
 fn takes_first_snapshot_after_control_plane() {
     let on = directory(Engine::Terraform);
     let plan = on.run(&["plan", "-target=module.it.ha_etcd_backup.this"]).succeeds();
-    plan.prints("module.it.ha_control_plane.this will be created").prints("4 to add");
+    plan.prints("module.it.ha_control_plane.this will be created").prints("5 to add");
 }
 
 /// A targeted plan contains exactly the targets and the resources that they wait for.

@@ -99,7 +99,7 @@ fn refuses_to_replace_machines_with_restored_data() {
     assert!(!running.end_within(LIMIT).status.success());
 
     configure(on, &ABC, FROM_DIRECTORY);
-    on.apply_fails().prints("already switched to the data of generation 1");
+    on.apply_fails().prints("generation 1 has already replaced the data");
     configure(on, &[], FROM_DIRECTORY);
     on.apply_until_clean();
     holds_the_fruit(on, "c");

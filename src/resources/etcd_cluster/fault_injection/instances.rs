@@ -130,7 +130,7 @@ async fn fails_until_new_machine_answers() {
     host.rebuild("new");
     host.set_unreachable(true);
     let error = terraform.apply(&machines, Some(&config)).await.unwrap_err();
-    assert!(error.contains("cannot check the hosts"), "{error}");
+    assert!(error.contains("the new machines cannot be used"), "{error}");
     let boot = async {
         tokio::time::sleep(Duration::from_mins(2)).await;
         host.set_unreachable(false);
