@@ -57,7 +57,7 @@ docs:
 fuzz:
 	@scripts/fuzz
 
-## make bench        Run the benchmarks against other tools and write docs/benchmarks.md
+## make bench        Run the benchmarks and write docs/benchmarks.md
 bench:
 	@scripts/bench
 

@@ -8,17 +8,14 @@ use harness::directory::Directory;
 use harness::engine::Engine;
 use harness::paths;
 
-use crate::comparison::{Row, alternate, timed};
+use crate::comparison::timed;
 use crate::report::Result;
 
 /// A configuration that needs no provider.
 const NOTHING: &str = "resource \"terraform_data\" \"this\" {\n  input = \"x\"\n}\n";
 
-/// Number of plans that are measured.
-pub(crate) const PLANS: usize = 9;
-
 /// Returns a directory with the configuration that needs no provider.
-pub(crate) fn idle() -> Result<Directory> {
+fn idle() -> Result<Directory> {
     let on = Directory::with_ha(Engine::Terraform);
     fs::write(on.path("main.tf"), NOTHING)?;
     Ok(on)
@@ -38,21 +35,6 @@ pub(crate) fn apply_of_nothing() -> Result<f64> {
 
 pub(crate) fn less(ours: &[f64], engine: &[f64]) -> Vec<f64> {
     ours.iter().zip(engine).map(|(ours, engine)| ours - engine).collect()
-}
-
-/// Measures plans without a change, minus the duration of a plan without a provider.
-pub(crate) fn plans(what: &'static str, plan: impl Fn()) -> Result<Row> {
-    let nothing = idle()?;
-    nothing.apply();
-    let once = |plan: &dyn Fn()| {
-        timed(|| {
-            plan();
-            Ok(())
-        })
-    };
-    let idle = || nothing.plan_is_empty();
-    let [ours, engine] = alternate(PLANS, [&mut || once(&plan), &mut || once(&idle)])?;
-    Ok(Row::ms(what, less(&ours, &engine), Vec::new()))
 }
 
 /// Describes the engine and the machine.

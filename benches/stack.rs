@@ -139,12 +139,6 @@ impl Hand {
     pub(crate) fn restore(&self, snapshot: &Path) -> Result<()> {
         self.run("by-hand-restore.sh", &[snapshot])
     }
-
-    /// Sets up etcd, the control plane, load balancers, the DNS name and a snapshot on bare hosts.
-    pub(crate) fn whole(&self, programs: &Path, rest: &[&str]) -> Result<()> {
-        let rest: Vec<_> = rest.iter().map(|it| Path::new(*it)).collect();
-        self.run("by-hand-whole.sh", &[&[programs, Path::new(ETCD)], &rest[..]].concat())
-    }
 }
 
 impl Drop for Hand {

@@ -20,7 +20,6 @@ const HEADLINES: &[Headline] = &[
     Headline { label: "restore a snapshot", benchmark: "operations", row: "restore, to the end", figures: &[0] },
     Headline { label: "plan without a change", benchmark: "operations", row: "plan without a change", figures: &[0] },
     Headline { label: "the API is unavailable in", benchmark: "kubeadm", row: "cutover from kubeadm", figures: &[0] },
-    Headline { label: "create a complete control plane", benchmark: "whole", row: "bare hosts to an API", figures: &[0] },
     Headline { label: "is an etcd follower", benchmark: "availability-stacked", row: "a follower's host loses", figures: &[0, 1, 2] },
     Headline { label: "leads etcd", benchmark: "availability-stacked", row: "the host of etcd's leader", figures: &[0, 1, 2] },
     Headline { label: "leads the controllers", benchmark: "availability-stacked", row: "the host of the leading", figures: &[0, 1, 2] },
