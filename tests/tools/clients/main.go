@@ -4,6 +4,8 @@
 // do not.
 // For an empty line on its standard input, it prints the measurements since the previous one as JSON. For the line "await", it prints
 // an empty line once every client has made progress again, or after a minute.
+//
+// With -write, -fill, -watch or -get, the program runs one of the loads in load.go instead.
 package main
 
 import (
@@ -66,6 +68,10 @@ func main() {
 	server := flag.String("server", "", "run only informers and a few writers, and connect them to this URL")
 	node := flag.String("node", "", "only probe the kubelet of this node")
 	isSlow := flag.Bool("slow", false, "write once a second, and probe the controllers twice a second")
+	writeFor := flag.Duration("write", 0, "only write as fast as possible, for this long")
+	mebibytes := flag.Int("fill", 0, "only create this many MiB of objects")
+	watches := flag.Int("watch", 0, "only hold this many idle watches")
+	uri := flag.String("get", "", "only send this request, and fail if it is refused")
 	if flag.Parse(); flag.NArg() != 1 {
 		log.Fatal("usage: clients [-slow] [-server URL | -node NAME] KUBECONFIG")
 	}
@@ -78,6 +84,20 @@ func main() {
 	}
 	meter := newMeter()
 	switch {
+	case *writeFor != 0:
+		measureWrites(config, *writeFor)
+		return
+	case *mebibytes != 0:
+		fill(config, *mebibytes)
+		return
+	case *watches != 0:
+		holdWatches(config, *watches)
+		return
+	case *uri != "":
+		if _, err := send(connect(config).Get().RequestURI(*uri), writeLimit); err != nil {
+			log.Fatal(err)
+		}
+		return
 	case *node != "":
 		go probeKubelet(connect(config), *node, meter.track("watches"))
 	case *server != "":

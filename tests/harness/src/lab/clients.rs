@@ -3,6 +3,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::LazyLock;
 
 use rustix::process::Pid;
 use serde::Deserialize;
@@ -58,6 +59,13 @@ pub struct Pauses {
     pub scheduler: f64,
 }
 
+/// Returns the path of the clients' program, and builds it if necessary.
+pub fn program() -> &'static str {
+    static PATH: LazyLock<String> =
+        LazyLock::new(|| run(&paths::script("lab/clients"), &[]).unwrap());
+    PATH.trim()
+}
+
 impl Clients {
     /// Starts the clients, and waits until all of them work.
     pub fn start(kubeconfig: &Path, place: &Place) -> Self {
@@ -70,15 +78,15 @@ impl Clients {
     }
 
     fn start_with(kubeconfig: &Path, place: &Place, options: &[&str]) -> Self {
-        let program = run(&paths::script("lab/clients"), &[]).unwrap();
+        let program = program();
         let mut command =
-            Command::new(if matches!(place, Place::Pod(_)) { "nsenter" } else { program.trim() });
+            Command::new(if matches!(place, Place::Pod(_)) { "nsenter" } else { program });
         match place {
             Place::Outside => &mut command,
             Place::Pod(process) => command.args([
                 "--net",
                 &format!("--target={process}"),
-                program.trim(),
+                program,
                 "-server=https://10.96.0.1",
             ]),
             Place::Kubelet(node) => command.args(["-node", node]),

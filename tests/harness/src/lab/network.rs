@@ -66,6 +66,22 @@ pub fn drop_large(lab: &str, mtu: u16, from: End, to: End) {
     }
 }
 
+/// Begins to count the bytes of the connections to a TCP port between any two hosts, in both directions.
+pub fn count_port(lab: &str, port: u16) {
+    run("nft", &[&format!("add counter bridge {lab} counted")]).unwrap();
+    for end in ["sport", "dport"] {
+        let rule = format!("forward ether type ip tcp {end} {port} counter name counted");
+        run("nft", &[&format!("add rule bridge {lab} {rule}")]).unwrap();
+    }
+}
+
+/// Returns the number of bytes since [`count_port`].
+pub fn counted_bytes(lab: &str) -> u64 {
+    let listed = run("nft", &[&format!("list counter bridge {lab} counted")]).unwrap();
+    let mut words = listed.split_whitespace().skip_while(|word| *word != "bytes");
+    words.nth(1).unwrap().parse().unwrap()
+}
+
 /// Returns the chains that packets from `from` to `to` pass, each with the match for these packets.
 fn rules(lab: &str, from: End, to: End) -> Vec<(&'static str, String)> {
     let port = |host| port(&format!("{lab}-h{host}"));
