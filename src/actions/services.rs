@@ -5,7 +5,7 @@ use planner::host::Unit;
 use sha256::Sha256;
 
 use host::messages::service_request::Action;
-use host::messages::{self, FactsReply, file};
+use host::messages::{self, FactsReply, FactsRequest, file};
 use host::{File, HostError, Locked};
 
 /// The unit of containerd. The unit of the kubelet starts it at boot.
@@ -78,6 +78,27 @@ pub fn stamp_path(unit: &str) -> String {
 
 const STAMPS: &str = "/var/lib/ha";
 
+/// Writes a unit file. Reloads systemd only if it would otherwise keep an earlier version, because a reload takes most of a second.
+pub(super) async fn write_unit(host: &Locked, file: File) -> Result<(), HostError> {
+    let name = file.path.rsplit('/').next().unwrap_or_default().to_owned();
+    let observe = async || {
+        let request = FactsRequest { units: vec![name.clone()], ..FactsRequest::default() };
+        Ok::<_, HostError>(host.facts(request).await?.units.first().cloned().unwrap_or_default())
+    };
+    let before = observe().await?;
+    let is_changed = host.put(file).await?;
+    if needs_reload(&before, is_changed, &observe().await?) {
+        host.service(Action::ReadUnits, "").await?;
+    }
+    Ok(())
+}
+
+/// systemd reads a new unit by itself. It compares timestamps to find a changed one, so its answer only adds to what the caller knows.
+fn needs_reload(before: &messages::Unit, is_changed: bool, after: &messages::Unit) -> bool {
+    let replaces_unit = is_changed && before.load != "not-found";
+    replaces_unit || after.stale || after.load != "loaded"
+}
+
 /// Starts, restarts or reloads the service, then writes its stamp. An interruption before the stamp is written causes an extra restart,
 /// never a missed one.
 pub async fn run_service(
@@ -125,10 +146,7 @@ pub(super) async fn remove_service_by(
     stop: Action,
 ) -> Result<(), HostError> {
     let path = format!("/etc/systemd/system/{unit}");
-    let request = messages::FactsRequest {
-        files: vec![path.clone().into()],
-        ..messages::FactsRequest::default()
-    };
+    let request = FactsRequest { files: vec![path.clone().into()], ..FactsRequest::default() };
     let facts = host.facts(request).await?;
     if facts.files.iter().any(|it| it.kind() != file::Kind::Absent) {
         // systemd lists a unit that it had to kill, even when its file is gone.
@@ -165,6 +183,26 @@ mod tests {
         let host = lease.locked(WaitPolicy::Once).await.unwrap();
         remove_service(&host, "a.service").await.unwrap();
         assert_eq!(fake.file(&path), None);
+    }
+
+    #[test]
+    fn reloads_only_for_outdated_copy() {
+        let unit = |load: &str, stale| messages::Unit {
+            load: load.to_owned(),
+            stale,
+            ..messages::Unit::default()
+        };
+        let absent = unit("not-found", false);
+        let current = unit("loaded", false);
+        let stale = unit("loaded", true);
+        assert!(!needs_reload(&absent, true, &current), "a new unit");
+        assert!(!needs_reload(&current, false, &current), "the same unit");
+        assert!(needs_reload(&current, true, &current), "a change after the clock was set back");
+        assert!(needs_reload(&stale, false, &stale), "a run that ended before its reload");
+        assert!(
+            needs_reload(&absent, true, &absent),
+            "systemd remembers that the unit was missing"
+        );
     }
 
     #[test]

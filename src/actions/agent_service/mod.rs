@@ -10,7 +10,7 @@ use planner::host::BINARIES;
 use sha256::Sha256;
 
 pub(super) use self::inline::{Change, InlineService};
-use super::services::prepare_start;
+use super::services::{prepare_start, write_unit};
 use super::{Act, Running, remove_service, run_service, stamp};
 
 const UNITS: &str = "/etc/systemd/system";
@@ -118,8 +118,7 @@ impl Installation {
     /// Writes the files, and leaves a running service as it is. The settings come last, so that an interrupted update is repeated.
     pub(super) async fn write(&self, host: &Locked) -> Result<(), HostError> {
         host.make_directory(UNITS, 0o755, ("", ""), true).await?;
-        host.put(self.unit_file.clone()).await?;
-        host.service(Action::ReadUnits, "").await?;
+        write_unit(host, self.unit_file.clone()).await?;
         if let Some(settings) = &self.settings {
             host.put(settings.clone()).await?;
         }

@@ -14,6 +14,7 @@ use super::layout::{HostLayout, USER};
 use super::members::request_error;
 use super::removal::Data;
 use crate::actions::host_state::Journal as _;
+use crate::actions::services::write_unit;
 use crate::actions::write_record;
 use crate::engine::{FleetKey, most_severe};
 
@@ -266,15 +267,13 @@ impl EtcdCluster<'_> {
                 None => retained,
             };
             let files = layout.unit_files(desired, version, initial);
-            let files = files.map_err(|err| HostError::Failed {
+            let [environment, unit] = files.map_err(|err| HostError::Failed {
                 host: host.name().clone(),
                 call: format!("write {}", layout.unit()),
                 reason: err.to_string(),
             })?;
-            for file in files {
-                host.put(file).await?;
-            }
-            host.service(Action::ReadUnits, "").await.map(drop)
+            host.put(environment).await?;
+            write_unit(&host, unit).await
         });
         most_severe(done.await).map(drop)
     }

@@ -18,6 +18,7 @@ use super::layout::HostLayout;
 use super::observation::HostObservation;
 use super::start::{act, clean_up, install, replace, service, stop};
 use super::{confinement, peers};
+use crate::actions::services::write_unit;
 use crate::actions::{
     Act, record_name, remove_own_files, remove_service, run_service, write_record,
 };
@@ -278,9 +279,12 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
     }
     host.make_directory("/etc/systemd/system", 0o755, ("", ""), true).await?;
     for file in wanted.files() {
-        host.put(file.clone()).await?;
+        if wanted.units.iter().any(|unit| unit.path == file.path) {
+            write_unit(host, file.clone()).await?;
+        } else {
+            host.put(file.clone()).await?;
+        }
     }
-    // This also makes systemd read the other units.
     for service in wanted.services() {
         service.write(host).await?;
     }
