@@ -18,7 +18,8 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::peers::{self, Clients, Link, State};
+use super::clients::{Clients, Listing, MAX_AGE};
+use super::peers::{self, Link, State};
 use super::pulse::Pulse;
 use super::rank::Rank;
 use super::service::{Shared, TICK, changed};
@@ -77,7 +78,7 @@ struct Other {
 
 /// The clients that another node has reported.
 struct ClientList {
-    clients: Clients,
+    clients: Listing,
     received: Instant,
 }
 
@@ -208,7 +209,7 @@ impl<'a> Failover<'a> {
     async fn follow_address(&self) {
         let mut logged = None;
         let mut logged_rank = None;
-        let mut clients = Clients::new();
+        let mut clients = Listing::from(Clients::new());
         let mut listed = Instant::now();
         loop {
             let holds =
@@ -220,11 +221,12 @@ impl<'a> Failover<'a> {
             }
             self.wake_clients();
             // A standby has clients too if it has held the address, even if that was too briefly for this loop to see.
-            if holds || PAUSE <= listed.elapsed() {
+            let lifetime = if holds { clients.lifetime() } else { MAX_AGE };
+            if lifetime <= listed.elapsed() {
                 let found = self.clients();
                 let error = found.as_ref().err();
                 log_once(&mut logged, error.map(|it| format!("cannot list the clients: {it}")));
-                clients = found.unwrap_or_default();
+                clients = found.unwrap_or_default().into();
                 listed = Instant::now();
             }
             let error = self.publish(self.rank(holds, &clients)).err();
@@ -252,8 +254,8 @@ impl<'a> Failover<'a> {
         Ok(clients)
     }
 
-    fn rank(&self, holds: bool, clients: &Clients) -> Rank {
-        if !holds || clients.values().all(BTreeSet::is_empty) {
+    fn rank(&self, holds: bool, clients: &Listing) -> Rank {
+        if !holds || clients.count() == 0 {
             Rank::Idle
         } else if self.others.iter().any(|other| other.precedes.get()) {
             Rank::Successor
@@ -293,10 +295,11 @@ impl<'a> Failover<'a> {
                 .clients
                 .borrow_mut()
                 .take_if(|list| list.received < since || !other.holds.get());
-            let Some(ClientList { mut clients, received }) = taken else { continue };
+            let Some(ClientList { clients, received }) = taken else { continue };
             if LIST_LIFETIME <= received.elapsed() {
                 continue;
             }
+            let mut clients = clients.clients().clone();
             let woken = other.woken.replace(clients.clone());
             clients.retain(|front, of_front| {
                 if let Some(already_woken) = woken.get(front) {

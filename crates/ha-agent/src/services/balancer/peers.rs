@@ -8,8 +8,6 @@
 //! A removed node that comes back still has the key, and is answered too. No node asks it in return, so it yields the virtual IP.
 #![expect(clippy::disallowed_methods, reason = "listens on a port")]
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -25,6 +23,8 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+
+use super::clients::Listing;
 
 /// The timeout of an answer.
 const LIMIT: Duration = Duration::from_secs(2);
@@ -48,9 +48,6 @@ const MAX_CONNECTIONS: usize = 512;
 /// The number of connections from which those of unknown addresses are refused, so that they cannot crowd out the nodes.
 const MAX_CONNECTIONS_FOR_STRANGERS: usize = 64;
 
-/// The addresses of the clients of each address and port of the load balancer.
-pub(super) type Clients = BTreeMap<SocketAddr, BTreeSet<SocketAddr>>;
-
 /// The state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct State {
@@ -64,7 +61,7 @@ pub(super) struct State {
     /// A number that changes whenever a backend passes a check of the node.
     pub(super) passes: u64,
     /// The clients that the node has, or has left over. `None` in an answer if the asking node has this list already.
-    pub(super) clients: Option<Clients>,
+    pub(super) clients: Option<Listing>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -72,12 +69,6 @@ struct Question {
     nonce: [u8; 16],
     /// The digest of the clients that the asking node knows.
     known: u64,
-}
-
-fn digest(clients: Option<&Clients>) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    clients.hash(&mut hasher);
-    hasher.finish()
 }
 
 /// A connection between two nodes.
@@ -89,7 +80,7 @@ pub(super) struct Link {
     /// The number of questions on this connection.
     asked: u8,
     /// The clients in the last answer that had any.
-    known: Option<Clients>,
+    known: Option<Listing>,
 }
 
 impl Link {
@@ -115,7 +106,7 @@ impl Link {
         let nonce = ring::rand::generate(&ring::rand::SystemRandom::new())
             .map_err(|_| io::Error::other("no random numbers"))?
             .expose();
-        let question = Question { nonce, known: digest(self.known.as_ref()) };
+        let question = Question { nonce, known: self.known.as_ref().map_or(0, Listing::digest) };
         let exchange = async {
             self.send(&question, b"").await?;
             self.receive::<State>(MAX_ANSWER_BYTES, &nonce).await
@@ -128,7 +119,7 @@ impl Link {
     async fn answer(&mut self, own: &watch::Receiver<State>, is_peer: bool) -> io::Result<()> {
         let question: Question = self.receive(MAX_QUESTION_BYTES, b"").await?;
         let mut state = own.borrow().clone();
-        state.clients.take_if(|it| !is_peer || digest(Some(it)) == question.known);
+        state.clients.take_if(|it| !is_peer || it.digest() == question.known);
         self.send(&state, &question.nonce).await
     }
 
@@ -195,6 +186,7 @@ pub(super) async fn serve(
 
 #[cfg(test)]
 mod tests {
+    use super::super::clients::Clients;
     use super::*;
 
     /// Returns the settings of a node on the loopback interface, whose only peer has the same address.
@@ -214,7 +206,8 @@ mod tests {
     async fn answers_only_nodes_with_key() {
         let peers = node().await;
         let clients = Clients::from([(peers.own, ["[::1]:1".parse().unwrap()].into())]);
-        let state = State { holds: true, passes: 7, clients: Some(clients), ..State::default() };
+        let state =
+            State { holds: true, passes: 7, clients: Some(clients.into()), ..State::default() };
         let own = watch::Sender::new(state.clone());
         let questions = Arc::default();
         let asked = async {
@@ -223,7 +216,7 @@ mod tests {
             for _ in 0..=QUESTIONS_PER_CONNECTION {
                 assert_eq!(link.ask().await.unwrap(), state);
             }
-            let idle = State { clients: Some(Clients::new()), ..State::default() };
+            let idle = State { clients: Some(Clients::new().into()), ..State::default() };
             own.send_replace(idle.clone());
             assert_eq!(link.ask().await.unwrap(), idle);
             let other_key = Peers { key: "other".to_owned(), ..peers.clone() };

@@ -1,0 +1,86 @@
+//! The list of a node's clients, which the next holder of the virtual IP wakes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize, Serializer};
+
+/// The holder lists and sends about this many clients a second, so that a long list costs no more than a short one.
+const CLIENTS_PER_SECOND: u32 = 5000;
+
+/// The age at which even the longest list is made anew.
+pub(super) const MAX_AGE: Duration = Duration::from_secs(1);
+
+/// The addresses of the clients of each address and port of the load balancer.
+pub(super) type Clients = BTreeMap<SocketAddr, BTreeSet<SocketAddr>>;
+
+/// The clients at one moment, with their digest. Copies share the list.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "Clients")]
+pub(super) struct Listing {
+    clients: Arc<Clients>,
+    digest: u64,
+}
+
+impl From<Clients> for Listing {
+    fn from(clients: Clients) -> Self {
+        let mut hasher = DefaultHasher::new();
+        // The nodes of an earlier version hash an `Option`. With another digest, they would get the list in every answer.
+        Some(&clients).hash(&mut hasher);
+        Self { clients: Arc::new(clients), digest: hasher.finish() }
+    }
+}
+
+impl Serialize for Listing {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.clients.as_ref().serialize(serializer)
+    }
+}
+
+impl Listing {
+    pub(super) fn clients(&self) -> &Clients {
+        &self.clients
+    }
+
+    pub(super) fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.clients.values().map(BTreeSet::len).sum()
+    }
+
+    /// Returns the age at which the holder lists its clients again.
+    pub(super) fn lifetime(&self) -> Duration {
+        let count = u32::try_from(self.count()).unwrap_or(u32::MAX);
+        (Duration::from_secs(count.into()) / CLIENTS_PER_SECOND).min(MAX_AGE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listing(count: u16) -> Listing {
+        let address = |port| SocketAddr::from(([192, 0, 2, 1], port));
+        Clients::from([(address(6443), (1..=count).map(address).collect())]).into()
+    }
+
+    #[test]
+    fn keeps_longer_list_for_up_to_one_second() {
+        for (count, milliseconds) in [(0, 0), (1000, 200), (5000, 1000), (60_000, 1000)] {
+            assert_eq!(listing(count).lifetime(), Duration::from_millis(milliseconds));
+        }
+    }
+
+    #[test]
+    fn is_sent_as_plain_list() {
+        let text = r#"{"192.0.2.1:6443":["192.0.2.1:1","192.0.2.1:2"]}"#;
+        assert_eq!(serde_json::to_string(&listing(2)).unwrap(), text);
+        assert_eq!(serde_json::from_str::<Listing>(text).unwrap(), listing(2));
+        assert_ne!(listing(1).digest(), listing(2).digest());
+    }
+}
