@@ -62,7 +62,7 @@ fn repeats_pauses_of_watches() {
 
     let section = figures_of_readme().replace('\n', " ");
     for sentence in [
-        format!("pause for at most {longest:.1} s"),
+        format!("paused for up to {longest:.1} s"),
         format!("paused for {with_default_service:.1} s"),
     ] {
         assert!(section.contains(&sentence), "the README does not say {sentence:?}");

@@ -299,7 +299,7 @@ pub async fn read(
         why.cause.push_str(if cluster.node(key.as_str()).is_ready() {
             ". Its node is still Ready"
         } else {
-            ". Its node is not Ready, so Kubernetes reschedules its pods. To replace the host, change its address in `nodes` or remove it from `nodes`"
+            ". Its node is not Ready, so Kubernetes reschedules its pods. To replace the host, change its address or remove it from the configuration"
         });
     }
     let planner::node_pool::Cluster { nodes, free_ranges, .. } =

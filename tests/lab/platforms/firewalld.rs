@@ -1,5 +1,7 @@
 //! A test of a stacked host with firewalld, which only the guide's commands open.
 
+use std::net::TcpStream;
+
 use harness::engine::Engine;
 use harness::guide::blocks;
 use harness::lab::Lab;
@@ -18,8 +20,12 @@ fn serves_behind_firewalld() {
     on.lab().ssh(0, "systemctl enable --now firewalld && firewall-cmd --state");
     on.configure(&HOSTS, &[], "");
     on.at().apply_fails().prints("firewalld is active on h0");
-    on.lab().ssh(0, blocks(GUIDE, "## The firewall of a control plane host", "shell")[0]);
+    let commands = blocks(GUIDE, "## The firewall of a control plane host", "shell")[0];
+    let addresses = HOSTS.map(|host| on.lab().address(host)).join(" ");
+    on.lab().ssh(0, &commands.replace("10.0.0.11 10.0.0.12 10.0.0.13", &addresses));
     on.at().apply_until_clean().never_prints("firewalld is active");
+    let reaches_etcd = |host| TcpStream::connect((on.lab().address(host), 2379)).is_ok();
+    assert!(reaches_etcd(1) && !reaches_etcd(0), "the firewall keeps other machines from etcd");
 
     let serves = || {
         until_healthy(on.at()).never_prints("gets no answer from the monitor");

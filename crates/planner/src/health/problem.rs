@@ -234,7 +234,7 @@ impl Fault {
                 return format!("gets no answer from the monitor on {peer}");
             }
             Self::Withholds(backend) => {
-                return format!("gives the API server {backend} no new clients");
+                return format!("sends no new clients to the API server {backend}");
             }
             Self::Sysctl(it) if it.stops_traffic => {
                 return format!("cannot route pod traffic without {}", it.needed);
