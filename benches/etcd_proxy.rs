@@ -51,7 +51,7 @@ struct Server {
     unit: String,
 }
 
-/// Returns the method and the table.
+/// Runs the measurement, and returns its Markdown table below a line that states the number of runs.
 pub(crate) fn table() -> Result<String> {
     let server = Server::create()?;
     let writes = Rounds::measure(WRITE_ROUNDS, |route| {

@@ -31,7 +31,7 @@ struct Woken {
     last: f64,
 }
 
-/// What the monitors have used since they started.
+/// A reading of three counters: the processor time of the monitor with the virtual IP, that of another monitor, and the bytes between all.
 struct Usage {
     at: Instant,
     holder: Duration,
@@ -39,7 +39,7 @@ struct Usage {
     bytes: u32,
 }
 
-/// Returns the method and the table.
+/// Runs the measurement, and returns its Markdown table below a line that states the number of runs.
 pub(crate) fn table() -> Result<String> {
     let on = Stacked::new(Engine::Terraform, HOSTS.len()).ok_or("there are no hosts")?;
     on.configure(&HOSTS, &[], "");

@@ -93,7 +93,8 @@ pub(super) async fn write_unit(host: &Locked, file: File) -> Result<(), HostErro
     Ok(())
 }
 
-/// systemd reads a new unit by itself. It compares timestamps to find a changed one, so its answer only adds to what the caller knows.
+/// Decides from the unit's state before and after the write. systemd loads a new unit without a reload. It detects a changed file by its
+/// timestamp, which fails after the clock was set back, so a write that replaced a unit always causes a reload.
 fn needs_reload(before: &messages::Unit, is_changed: bool, after: &messages::Unit) -> bool {
     let replaces_unit = is_changed && before.load != "not-found";
     replaces_unit || after.stale || after.load != "loaded"

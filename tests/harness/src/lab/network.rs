@@ -75,7 +75,7 @@ pub fn count_port(lab: &str, port: u16) {
     }
 }
 
-/// Returns the number of bytes since [`count_port`].
+/// Returns the number of bytes that hosts have exchanged on the port since [`count_port`] was called.
 pub fn counted_bytes(lab: &str) -> u64 {
     let listed = run("nft", &[&format!("list counter bridge {lab} counted")]).unwrap();
     let mut words = listed.split_whitespace().skip_while(|word| *word != "bytes");

@@ -1,4 +1,5 @@
-//! The list of a node's clients, which the next holder of the virtual IP wakes.
+//! The list of the clients that are connected to a load balancer. If it fails, the one that takes over its virtual IP uses this list to
+//! reset their connections, so that they reconnect at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -8,16 +9,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-/// The holder lists and sends about this many clients a second, so that a long list costs no more than a short one.
+/// Limits the cost of a long list: it is refreshed so rarely that about this many clients are listed each second.
 const CLIENTS_PER_SECOND: u32 = 5000;
 
-/// The age at which even the longest list is made anew.
+/// The longest time between two refreshes of the list.
 pub(super) const MAX_AGE: Duration = Duration::from_secs(1);
 
-/// The addresses of the clients of each address and port of the load balancer.
+/// Maps each address on which the load balancer listens to the addresses of the clients that are connected to it.
 pub(super) type Clients = BTreeMap<SocketAddr, BTreeSet<SocketAddr>>;
 
-/// The clients at one moment, with their digest. Copies share the list.
+/// A snapshot of the clients, with a hash by which a peer tells whether it has this list already. Cloning it is cheap.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(from = "Clients")]
 pub(super) struct Listing {
@@ -53,7 +54,7 @@ impl Listing {
         self.clients.values().map(BTreeSet::len).sum()
     }
 
-    /// Returns the age at which the holder lists its clients again.
+    /// Returns how long the load balancer with the virtual IP uses this list before it refreshes it.
     pub(super) fn lifetime(&self) -> Duration {
         let count = u32::try_from(self.count()).unwrap_or(u32::MAX);
         (Duration::from_secs(count.into()) / CLIENTS_PER_SECOND).min(MAX_AGE)
