@@ -24,8 +24,9 @@ use crate::engine::{FleetKey, most_severe};
 /// the planner loops.
 const MAX_STEPS: usize = 12;
 
-/// The host key that stands for the whole etcd cluster in the certificate planner. The real etcd hosts are in a separate fleet.
-const ETCD: &str = "etcd";
+/// The host key that stands for the whole etcd cluster in the certificate planner. The real etcd hosts are in a separate fleet. No node
+/// can have this key, because names have no spaces.
+const ETCD: &str = "the etcd cluster";
 
 const ALL: [CaKind; 3] = [CaKind::Cluster, CaKind::FrontProxy, CaKind::Etcd];
 

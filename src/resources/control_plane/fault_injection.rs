@@ -108,7 +108,7 @@ fn without_secrets(line: &str) -> String {
 /// Returns a configuration. `nodes` has the form "a1 b2 c3": each node's name, followed by the number of its host.
 fn spec(nodes: &str, more: &Json) -> Json {
     let node = |it: &str| {
-        let (key, host) = it.split_at(1);
+        let (key, host) = it.split_at(it.len() - 1);
         let address = HOSTS[host.parse::<usize>().unwrap() - 1];
         (key.to_owned(), json!({"host": {"address": address}}))
     };
@@ -326,5 +326,14 @@ async fn restores_deleted_binding() {
     machines.delete_binding();
     assert!(!engine.has_empty_plan(&machines, Some(&spec)).await);
     engine.apply(&machines, Some(&spec)).await.unwrap();
+    assert!(engine.has_empty_plan(&machines, Some(&spec)).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn issues_certificates_to_node_named_etcd() {
+    let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
+    let spec = plain("a1 etcd2");
+    engine.apply(&machines, Some(&spec)).await.unwrap();
+    assert!(machines.host(HOSTS[1]).file("/etc/kubernetes-prod/pki/etcd/ca.crt").is_some());
     assert!(engine.has_empty_plan(&machines, Some(&spec)).await);
 }
