@@ -54,6 +54,8 @@ fn keeps_addons_of_cluster_with_external_etcd() {
             ),
         )
     });
+    // The report asks for the version of the external etcd.
+    it.edit(|text| text.replace("\"3.6.16\"", &format!("{ETCD:?}")));
     it.add(ONE_SERVER);
     operator.follow("Prepare the new hosts", 0).prints(OLD_RUNTIME);
     operator.follow("Cut over", 1);
