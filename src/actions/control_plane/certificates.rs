@@ -24,8 +24,8 @@ use crate::engine::{FleetKey, most_severe};
 /// the planner loops.
 const MAX_STEPS: usize = 12;
 
-/// The host key that stands for the whole etcd cluster in the certificate planner. The real etcd hosts are in a separate fleet. No node
-/// can have this key, because names have no spaces.
+/// The name under which the certificate planner sees the whole etcd cluster, as one host that has etcd's CA. It contains spaces, so it
+/// never equals the name of a node.
 const ETCD: &str = "the etcd cluster";
 
 const ALL: [CaKind; 3] = [CaKind::Cluster, CaKind::FrontProxy, CaKind::Etcd];
