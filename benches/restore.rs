@@ -41,7 +41,7 @@ use self::writer::fill;
 
 /// Number of restores without API servers. `WITH_SERVERS` is the number with them.
 const RESTORES: usize = 3;
-const WITH_SERVERS: usize = 1;
+const WITH_SERVERS: usize = 3;
 const RESTORED: u64 = 128 << 20;
 /// Interval between two checks of the API servers.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

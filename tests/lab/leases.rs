@@ -12,7 +12,7 @@ use crate::control_plane_faults::{holder, leader};
 const CONTROLLERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 const NODES: [usize; 2] = [1, 2];
 
-/// The time limit of a handover. The checks take 1.5 s, and a standby tries for the lease every 2 to 4.4 s. A lease lasts 15 s.
+/// The time limit of a handover. A check fails after 3.5 s at most, and a standby tries for the lease every 2 to 4.4 s. A lease lasts 15 s.
 const HANDOVER: Duration = Duration::from_secs(10);
 
 fn signal(on: &ControlPlaneEnv, host: usize, program: &str, signal: &str) {
@@ -67,6 +67,11 @@ fn hands_over_leases_of_living_host() {
         sleep(Duration::from_secs(4));
     }
     assert_eq!(CONTROLLERS.map(|it| holder(on, it)), before, "a common pause moves no lease");
+
+    let pause = "systemctl kill -s STOP kube-apiserver-prod; sleep 2.2; systemctl kill -s CONT kube-apiserver-prod";
+    on.on.lab.ssh(leader(on, CONTROLLERS[0]), pause);
+    settle(on);
+    assert_eq!(CONTROLLERS.map(|it| holder(on, it)), before, "a short pause moves no lease");
 
     let frozen =
         stall(on, "the API server is frozen", |host| signal(on, host, "kube-apiserver", "STOP"));

@@ -109,6 +109,7 @@ fn tell(engine: Engine) {
     let creator = (chapters[0].name == TAKES_OVER).then(|| Release::build(release::last()));
     let mut story = chapter("creates", || Story::create(on, creator.as_ref()));
     for Chapter { name, run, .. } in chapters {
+        story.on.lab().favor(&story.hosts);
         chapter(name, || run(&mut story));
     }
 }

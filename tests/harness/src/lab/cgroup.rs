@@ -125,6 +125,18 @@ pub fn limit_memory(name: &str, bytes: Option<u64>) {
     fs::write(file, bytes.map_or(none.to_owned(), |it| it.to_string())).unwrap();
 }
 
+/// Gives the cgroup this many times the usual share of busy processors. Does nothing on a machine without that controller.
+pub fn set_processor_share(name: &str, factor: u32) {
+    let (file, usual) = if unified() {
+        (format!("{ROOT}/{name}/cpu.weight"), 100)
+    } else {
+        (format!("{ROOT}/cpu/{name}/cpu.shares"), 1024)
+    };
+    if Path::new(&file).exists() {
+        fs::write(file, (factor * usual).to_string()).unwrap();
+    }
+}
+
 /// Removes the cgroup and its descendants, which must have no processes.
 pub fn remove(name: &str) -> Result<(), String> {
     for directory in directories(name) {

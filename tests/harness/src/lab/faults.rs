@@ -69,6 +69,15 @@ impl Lab {
         assert!(cgroup::stop(&all, false), "h{host} does not thaw");
     }
 
+    /// Protects these hosts from the other hosts and from the engine when the processors are busy.
+    ///
+    /// Real hosts have processors of their own. With equal shares, an installation on a new host starves the hosts that serve clients.
+    pub fn favor(&self, hosts: &[usize]) {
+        for (number, host) in self.hosts.iter().enumerate() {
+            cgroup::set_processor_share(&host.machine, if hosts.contains(&number) { 4 } else { 1 });
+        }
+    }
+
     /// Returns the cgroup with the host's processes, which excludes systemd-nspawn itself.
     fn payload(&self, host: usize) -> String {
         format!("{}/payload", self.hosts[host].machine)

@@ -151,7 +151,10 @@ impl<'a, C: Fn() -> Result<Credentials, Failure>> Leases<'a, C> {
         Ok(state.ok_or("systemd did not report the unit")?.process)
     }
 
-    /// Kills the leaders whenever their API server fails while another works, by the rule that moves the clients of a load balancer.
+    /// Kills the leaders whenever their API server fails while another works.
+    ///
+    /// A load balancer also moves the clients of an API server that is only late. That is too little for a kill: the leaders survive
+    /// a short delay, whereas a successor must first list every object of the cluster.
     async fn follow_api_servers(&self) {
         let checks = Checks::of_api_servers(format!("{}/ca.crt", self.settings.pki));
         let mut monitor = Monitor::new(Checker::new(checks).accepting_denial());
@@ -165,8 +168,10 @@ impl<'a, C: Fn() -> Result<Credentials, Failure>> Leases<'a, C> {
             routing.set(&servers);
             monitor.pace(|at| at == own);
             let events = monitor.events().await;
-            if let Some(better) = monitor.judge(events, &mut routing).get(&own) {
-                self.kill(&format!("its API server does not pass its checks, but {better} does"))
+            if let Some(better) = monitor.judge(events, &mut routing).get(&own)
+                && monitor.has_failed(own)
+            {
+                self.kill(&format!("its API server fails its checks, but {better} passes them"))
                     .await;
             }
         }

@@ -231,6 +231,11 @@ impl Monitor {
         backend.is_some_and(|it| it.has_passed && (it.in_doubt_since.is_none() || it.was_late))
     }
 
+    /// Returns true if the last check that ended has failed. A check that is only late does not count.
+    pub(crate) fn has_failed(&self, at: SocketAddr) -> bool {
+        self.backends.get(&at).is_some_and(|it| it.last_failure.is_some())
+    }
+
     /// Returns the shortest time in which the backend has passed a check on a new connection.
     pub(crate) fn quickest(&self, at: SocketAddr) -> Option<Duration> {
         self.backends.get(&at)?.quickest

@@ -69,6 +69,16 @@ fn keeps_clients_without_better_place() {
 }
 
 #[test]
+fn tells_failure_from_delay() {
+    let (mut monitor, mut routing) = healthy();
+    let mut has_failed = |text| {
+        monitor.judge(events(text), &mut routing);
+        monitor.has_failed(address('a'))
+    };
+    assert_eq!(["?abbbbbb", "A", "?a", "~a"].map(&mut has_failed), [false, true, true, false]);
+}
+
+#[test]
 fn withholds_only_for_better_backend() {
     let withheld = |text: &str| {
         let (mut monitor, mut routing) = healthy();
