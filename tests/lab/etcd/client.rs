@@ -22,7 +22,7 @@ pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(1);
 /// The pause between two writes of one worker.
 const PAUSE: Duration = Duration::from_millis(10);
 /// The same, for a client that runs next to others for minutes.
-const LONG_PAUSE: Duration = Duration::from_millis(200);
+const LONG_PAUSE: Duration = Duration::from_secs(1);
 const CLIENTS: usize = 3;
 /// The prefix of all keys.
 const PREFIX: &str = "written/";
