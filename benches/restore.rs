@@ -39,9 +39,8 @@ use self::stack::{
 };
 use self::writer::fill;
 
-/// Number of restores without API servers. `WITH_SERVERS` is the number with them.
+/// Number of restores without API servers, and again with them.
 const RESTORES: usize = 3;
-const WITH_SERVERS: usize = 3;
 const RESTORED: u64 = 128 << 20;
 /// Interval between two checks of the API servers.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -56,7 +55,7 @@ fn compare() -> Result<()> {
     rows.extend(restores()?);
     let head = format!(
         "{}, etcd {ETCD}, Kubernetes {VERSION}, load average {load} before it began; {SNAPSHOTS} snapshots, {RESTORES} \
-         restores of etcd, {WITH_SERVERS} with API servers, in turns; medians with their ranges.",
+         restores of etcd, {RESTORES} with API servers, in turns; medians with their ranges.",
         machine()?,
     );
     let table = format!("{head}\n\n{}", table("by hand", &rows)?);
@@ -205,7 +204,7 @@ fn restores() -> Result<[Row; 3]> {
         Ok(back)
     };
     let what = "the same with a control plane, to `/readyz` on all";
-    let back = at.measured(what, WITH_SERVERS, &mut ours)?;
+    let back = at.measured(what, RESTORES, &mut ours)?;
     // The first round does not count.
     let ends = ends.split_off(1);
     let what = "the same to the end of the apply, with the engine";

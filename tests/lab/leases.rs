@@ -12,7 +12,8 @@ use crate::control_plane_faults::{holder, leader};
 const CONTROLLERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 const NODES: [usize; 2] = [1, 2];
 
-/// The time limit of a handover. A check fails after 3.5 s at most, and a standby tries for the lease every 2 to 4.4 s. A lease lasts 15 s.
+/// The time within which a standby controller must hold the lease. It is shorter than the 15 s after which a lease expires by itself.
+/// A health check of the API server fails within 3.5 s, and a standby tries for the lease every 2 to 4.4 s.
 const HANDOVER: Duration = Duration::from_secs(10);
 
 fn signal(on: &ControlPlaneEnv, host: usize, program: &str, signal: &str) {

@@ -125,7 +125,7 @@ pub fn limit_memory(name: &str, bytes: Option<u64>) {
     fs::write(file, bytes.map_or(none.to_owned(), |it| it.to_string())).unwrap();
 }
 
-/// Gives the cgroup this many times the usual share of busy processors. Does nothing on a machine without that controller.
+/// Sets the cgroup's CPU weight to `factor` times the default. Does nothing if the kernel's CPU controller is not enabled.
 pub fn set_processor_share(name: &str, factor: u32) {
     let (file, usual) = if unified() {
         (format!("{ROOT}/{name}/cpu.weight"), 100)

@@ -69,9 +69,10 @@ impl Lab {
         assert!(cgroup::stop(&all, false), "h{host} does not thaw");
     }
 
-    /// Protects these hosts from the other hosts and from the engine when the processors are busy.
+    /// Gives these hosts four times the default CPU weight, and resets the weight of all others.
     ///
-    /// Real hosts have processors of their own. With equal shares, an installation on a new host starves the hosts that serve clients.
+    /// All lab hosts share this machine's processors with Terraform. With equal weights, an installation on a new host would starve the
+    /// hosts that serve clients.
     pub fn favor(&self, hosts: &[usize]) {
         for (number, host) in self.hosts.iter().enumerate() {
             cgroup::set_processor_share(&host.machine, if hosts.contains(&number) { 4 } else { 1 });

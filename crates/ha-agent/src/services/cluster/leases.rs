@@ -151,10 +151,9 @@ impl<'a, C: Fn() -> Result<Credentials, Failure>> Leases<'a, C> {
         Ok(state.ok_or("systemd did not report the unit")?.process)
     }
 
-    /// Kills the leaders whenever their API server fails while another works.
+    /// Kills this host's leading controllers if its API server fails a health check while another API server passes.
     ///
-    /// A load balancer also moves the clients of an API server that is only late. That is too little for a kill: the leaders survive
-    /// a short delay, whereas a successor must first list every object of the cluster.
+    /// A slow answer is no reason to kill them. They survive a short delay, and a new leader must first list every object of the cluster.
     async fn follow_api_servers(&self) {
         let checks = Checks::of_api_servers(format!("{}/ca.crt", self.settings.pki));
         let mut monitor = Monitor::new(Checker::new(checks).accepting_denial());

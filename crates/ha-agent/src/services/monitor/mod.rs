@@ -231,7 +231,7 @@ impl Monitor {
         backend.is_some_and(|it| it.has_passed && (it.in_doubt_since.is_none() || it.was_late))
     }
 
-    /// Returns true if the last check that ended has failed. A check that is only late does not count.
+    /// Returns true if the backend's last completed check failed. A check that still waits for its answer does not count.
     pub(crate) fn has_failed(&self, at: SocketAddr) -> bool {
         self.backends.get(&at).is_some_and(|it| it.last_failure.is_some())
     }
