@@ -1,6 +1,8 @@
 //! Failures that any service can have, and the power loss of a host.
 
-use super::{Cell, Cluster, number};
+use harness::processes::poll;
+
+use super::{Cell, Cluster, SETTLE, number};
 
 /// Removes the faults of this file that no apply repairs.
 pub(super) const UNDO: &str = "nft delete table inet fault; rm -f /run/systemd/system/*.d/fault.conf; \
@@ -108,7 +110,11 @@ pub(super) fn all() -> Vec<Cell> {
         let name = |failure| format!("{}: {failure}", service.short_name());
         cells.push(Cell::new(name("stopped"), move |it| service.stop(it)));
         cells.push(Cell::new(name("restart loop"), move |it| service.break_binary(it)));
-        cells.push(Cell::new(name("frozen"), move |it| service.freeze(it)));
+        if service.unit == "keepalived-prod" {
+            cells.push(Cell::new(name("frozen"), move |it| service.freeze_until_restarted(it)));
+        } else {
+            cells.push(Cell::new(name("frozen"), move |it| service.freeze(it)));
+        }
         if service.unit != "containerd" {
             cells.push(Cell::new(name("disabled"), move |it| service.disable(it)));
         }
@@ -137,6 +143,10 @@ impl Service {
         cluster.ssh(self.host, &format!("systemctl {verb} {}", self.unit))
     }
 
+    fn main_process(self, cluster: &Cluster<'_>) -> String {
+        self.systemctl(cluster, "show --value --property=MainPID").trim().to_owned()
+    }
+
     fn stop(self, cluster: &Cluster<'_>) {
         self.systemctl(cluster, "stop");
         cluster.repairs(&self.drift("does not run"));
@@ -147,24 +157,29 @@ impl Service {
         cluster.repairs(&self.drift("is frozen"));
     }
 
+    /// Freezes a service that its host restarts within seconds. No apply is needed, and a plan may be too late to report it.
+    fn freeze_until_restarted(self, cluster: &Cluster<'_>) {
+        let frozen = self.main_process(cluster);
+        self.systemctl(cluster, "kill --signal=STOP");
+        let after = poll(SETTLE, || self.main_process(cluster), |it| *it != frozen);
+        assert_ne!(after, frozen, "it did not restart");
+        cluster.becomes_clean();
+    }
+
     fn disable(self, cluster: &Cluster<'_>) {
-        let before = self.systemctl(cluster, "show --value --property=MainPID");
+        let before = self.main_process(cluster);
         self.systemctl(cluster, "disable");
         cluster.repairs(&self.drift("is disabled and will not start at the next boot"));
         self.systemctl(cluster, "is-enabled");
-        assert_eq!(
-            self.systemctl(cluster, "show --value --property=MainPID"),
-            before,
-            "it restarted"
-        );
+        assert_eq!(self.main_process(cluster), before, "it restarted");
     }
 
     /// No apply can repair this, so the apply has to quote the cause and name the next action.
     fn break_binary(self, cluster: &Cluster<'_>) {
         let Self { host, unit, .. } = self;
-        let pid = self.systemctl(cluster, "show --value --property=MainPID");
+        let pid = self.main_process(cluster);
         let directory = format!("/run/systemd/system/{unit}.service.d");
-        let hide = format!("[Service]\nInaccessiblePaths=$(readlink /proc/{}/exe)", pid.trim());
+        let hide = format!("[Service]\nInaccessiblePaths=$(readlink /proc/{pid}/exe)");
         cluster.ssh(host, &format!("mkdir -p {directory} && echo \"{hide}\" >{directory}/fault.conf && systemctl daemon-reload"));
         // A blocking start could fail or wait forever.
         cluster.ssh(host, &format!("systemctl stop {unit} && systemctl start --no-block {unit}"));

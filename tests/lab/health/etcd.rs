@@ -100,28 +100,37 @@ fn waits_for_disk(cluster: &Cluster<'_>) {
     assert_eq!(member_id(cluster), before, "it was rebuilt");
 }
 
+fn member_status(cluster: &Cluster<'_>, host: &str) -> serde_json::Value {
+    let all: serde_json::Value = etcdctl(cluster, host, "endpoint status -w json").parse().unwrap();
+    all[0]["Status"].clone()
+}
+
+fn database_size(cluster: &Cluster<'_>, host: &str) -> u64 {
+    member_status(cluster, host)["dbSize"].as_u64().unwrap()
+}
+
+/// Adds about a megabyte to the history of the key `filler`.
+fn write_megabyte(cluster: &Cluster<'_>) {
+    let value = "x".repeat(120_000);
+    for _ in 0..10 {
+        etcdctl(cluster, "a", &format!("put filler {value}"));
+    }
+}
+
 /// Fills the database to 85 % of its quota. Deleted values keep their space until it is defragmented.
 fn warns_of_quota(cluster: &Cluster<'_>) {
-    let status = || -> serde_json::Value {
-        let all: serde_json::Value =
-            etcdctl(cluster, "c", "endpoint status -w json").parse().unwrap();
-        all[0]["Status"].clone()
-    };
-    let value = "x".repeat(120_000);
-    while status()["dbSize"].as_u64().unwrap() < (64 << 20) * 85 / 100 {
-        for _ in 0..10 {
-            etcdctl(cluster, "a", &format!("put filler {value}"));
-        }
+    while database_size(cluster, "c") < (64 << 20) * 85 / 100 {
+        write_megabyte(cluster);
     }
     etcdctl(cluster, "a", "del filler");
     cluster
         .reports("is close to its quota")
         .prints("etcd-prod.service on a, b, c")
-        .prints("etcdctl defrag");
-    etcdctl(cluster, "a", &format!("compact --physical {}", status()["header"]["revision"]));
-    for host in ["a", "b", "c"] {
-        etcdctl(cluster, host, "defrag");
-    }
+        .prints("terraform-provider-ha defragment");
+    // The API servers would request this compaction within minutes.
+    let revision = &member_status(cluster, "c")["header"]["revision"];
+    etcdctl(cluster, "a", &format!("compact --physical {revision}"));
+    cluster.on.control_plane.on.at.subcommand(&["defragment", "--yes"]).succeeds();
     cluster.becomes_clean();
 }
 
@@ -131,8 +140,16 @@ fn warns_of_full_disk(cluster: &Cluster<'_>) {
     lab.fill(number("c"), "/srv/disk");
     cluster.reports("etcd-prod.service on c is running out of disk space").prints("Free space");
 
-    // A member that starts allocates its next WAL file.
-    while_stopped(cluster, "rm -f member/wal/*.tmp && ! cat /dev/zero >>/srv/disk/.lab-filler");
+    // A member exits only when its database has to grow. So give it more to catch up with than its file can hold.
+    let size = database_size(cluster, "c");
+    cluster.ssh("c", "systemctl stop etcd-prod");
+    // The stop has freed the space that etcd had reserved for its next WAL file.
+    lab.fill(number("c"), "/srv/disk");
+    for _ in 0..size.div_ceil(1 << 20) {
+        write_megabyte(cluster);
+    }
+    etcdctl(cluster, "a", "del filler");
+    cluster.ssh("c", "systemctl start --no-block etcd-prod");
     let plan = cluster.comes_to_report("etcd-prod.service on c exits because its disk is full");
     plan.prints("no space left on device").plans_nothing();
     lab.free(number("c"), "/srv/disk");
