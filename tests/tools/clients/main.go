@@ -37,8 +37,8 @@ const (
 	informers  = 6
 	writeLimit = 10 * time.Second
 	startLimit = 5 * time.Minute
-	// The probes of the controllers repeat a request after this time, so that they measure the controller and not their own request.
-	probeLimit = time.Second
+	// The time after which a probe sends an unanswered request again.
+	probeRepeat = time.Second
 
 	core        = "/api/v1/namespaces/default/"
 	rbac        = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/"
@@ -151,11 +151,33 @@ func send(request *rest.Request, limit time.Duration) ([]byte, error) {
 	return request.MaxRetries(0).DoRaw(ctx)
 }
 
+// ask sends a request again and again until one of the copies has a result, and returns that. So a probe measures its controller, and not
+// a request that hangs. The earlier copies stay open, because on a slow path each may take longer than probeRepeat.
+func ask(request *rest.Request) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), writeLimit)
+	defer cancel()
+	results := make(chan rest.Result, 1)
+	for {
+		attempt := *request
+		go func() {
+			select {
+			case results <- attempt.MaxRetries(0).Do(ctx):
+			default:
+			}
+		}()
+		select {
+		case result := <-results:
+			return result.Raw()
+		case <-time.After(probeRepeat):
+		}
+	}
+}
+
 // create repeats its request until the object exists.
 func create(client *rest.RESTClient, path, name, fields string) {
 	body := fmt.Sprintf(`{"metadata":{"name":%q}%s}`, name, fields)
 	for {
-		_, err := send(client.Post().AbsPath(path).Body([]byte(body)), probeLimit)
+		_, err := ask(client.Post().AbsPath(path).Body([]byte(body)))
 		if err == nil || errors.IsAlreadyExists(err) {
 			return
 		}
@@ -221,7 +243,7 @@ func probeControllerManager(client *rest.RESTClient, progress func()) {
 		Status   struct{ ObservedGeneration int64 }
 	}
 	read := func(request *rest.Request) bool {
-		body, err := send(request.AbsPath(deployments, "probe"), probeLimit)
+		body, err := ask(request.AbsPath(deployments, "probe"))
 		return err == nil && json.Unmarshal(body, &deployment) == nil
 	}
 	for {
@@ -239,7 +261,7 @@ func probeScheduler(client *rest.RESTClient, progress func()) {
 		name := fmt.Sprint("probe-", time.Now().UnixNano())
 		create(client, core+"pods", name, `,"spec":{"nodeSelector":{"probe":"true"},`+containers+`}`)
 		poll(func() bool {
-			body, err := send(client.Get().AbsPath(core+"pods", name), probeLimit)
+			body, err := ask(client.Get().AbsPath(core+"pods", name))
 			return err == nil && strings.Contains(string(body), `"reason":"Unschedulable"`)
 		})
 		progress()
@@ -256,7 +278,7 @@ func probeKubelet(client *rest.RESTClient, node string, progress func()) {
 	for seen := int64(0); ; time.Sleep(2 * probePause) {
 		// The deadline may only shrink. It stays decades away.
 		patch := fmt.Appendf(nil, `{"spec":{"activeDeadlineSeconds":%d}}`, 2e9-time.Now().UnixMilli()/100%1e9)
-		body, err := send(client.Patch(types.MergePatchType).AbsPath(core+"pods", "on-"+node).Body(patch), probeLimit)
+		body, err := ask(client.Patch(types.MergePatchType).AbsPath(core+"pods", "on-"+node).Body(patch))
 		if err == nil && json.Unmarshal(body, &pod) == nil && seen < pod.Status.ObservedGeneration {
 			seen = pod.Status.ObservedGeneration
 			progress()
