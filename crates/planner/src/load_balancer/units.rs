@@ -270,8 +270,9 @@ pub fn keepalived(
     it.wants = vec!["network-online.target".to_owned()];
     it.is_killed_last = true;
     it.hardening = Hardening::ALL.iter().copied().collect();
-    // Needed to set and announce addresses, and to run and kill the probe as another user.
-    let capabilities = ["CAP_NET_ADMIN", "CAP_NET_RAW", "CAP_SETUID", "CAP_SETGID", "CAP_KILL"];
+    // Needed to set and announce addresses, to run and kill the probe as another user, and to lock memory.
+    let capabilities =
+        ["CAP_NET_ADMIN", "CAP_NET_RAW", "CAP_SETUID", "CAP_SETGID", "CAP_KILL", "CAP_IPC_LOCK"];
     it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
     let additional = virtual_ip.additional.values();
     let additional = additional.map(|it| (it.address, it.interface.as_ref().unwrap_or(interface)));

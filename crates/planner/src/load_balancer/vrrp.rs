@@ -58,6 +58,9 @@ pub fn vrrp_interface(config: &str) -> Option<Interface> {
 /// holders meet, the one with the clients wins, because its monitor has raised its priority. The other advertises once more, so that
 /// the winner is the last to announce the address.
 ///
+/// keepalived locks its memory. On a host that runs out of memory it would otherwise stall for seconds, and announce the address again
+/// after another node has taken it.
+///
 /// A virtual IPv6 address is marked deprecated from the start, which needs keepalived 2.0.20 or newer. Otherwise the host would use it
 /// as a source address, and etcd rejects peers that connect from an address that is not in their certificate.
 pub fn vrrp(
@@ -80,6 +83,7 @@ pub fn vrrp(
     script_user nobody
     vrrp_version 3
     vrrp_check_unicast_src
+    vrrp_no_swap
 }}
 
 vrrp_script alive {{
@@ -182,6 +186,7 @@ global_defs {
     script_user nobody
     vrrp_version 3
     vrrp_check_unicast_src
+    vrrp_no_swap
 }
 
 vrrp_script alive {

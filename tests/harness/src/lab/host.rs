@@ -167,7 +167,7 @@ impl Host {
         command.args(["-c", RUN_SCRIPT, "sh", "--quiet", "--boot", "--register=no", "--keep-unit"]);
         // Keep the settings of this machine out of the host.
         command.args(["--resolv-conf=off", "--timezone=off", "--link-journal=no"]);
-        command.args(["--network-veth", "--capability=CAP_NET_ADMIN"]);
+        command.args(["--network-veth", "--capability=CAP_NET_ADMIN,CAP_IPC_LOCK"]);
         command.arg(format!("--network-bridge={}", layout.lab));
         command.arg(format!("--directory={}", self.root().display()));
         command.arg(format!("--machine={}", self.machine));
