@@ -2,60 +2,74 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"log"
 	"strconv"
 	"sync"
 	"time"
 )
 
-// A write leaves its second in an annotation that no other write touches for this many seconds.
-const slots = 32
-
 // A ledger finds acknowledged writes to one object that the answer to a later write lacks.
+//
+// Each write adds its own annotation, which is named after the time at which the write began. So a write that takes effect very late,
+// for example when a frozen proxy resumes, cannot replace the annotation of another.
 type ledger struct {
 	mutex sync.Mutex
-	// The second in which the last acknowledged write began, or zero.
-	last int64
-	// The number of writes without an acknowledgement, by the second in which they began. Such a write may still take effect much later,
-	// for example when a frozen proxy resumes. It then replaces a newer second in its annotation, although no write was lost.
-	unanswered map[int64]int
+	// The newest acknowledged write, or zero.
+	newest int64
+	// The annotations of older writes. The next write removes them, so that the object does not grow.
+	outdated []string
+	// A write has asked to remove annotations that are older than this.
+	removedBefore int64
 }
 
-func slot(second int64) string {
-	return fmt.Sprint("second-", second%slots)
+type annotated struct {
+	Metadata struct {
+		// In a patch, nil removes the annotation.
+		Annotations map[string]*string `json:"annotations"`
+	} `json:"metadata"`
+}
+
+func annotation(write int64) string {
+	return strconv.FormatInt(write, 10)
 }
 
 // begin returns the patch of a write, and the function to call with the patched object. That function returns the number of lost writes.
 func (l *ledger) begin(now time.Time) ([]byte, func([]byte) int) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	second, previous := now.Unix(), l.last
-	if l.unanswered == nil {
-		l.unanswered = map[int64]int{}
+	write, previous := now.UnixNano(), l.newest
+	var change annotated
+	change.Metadata.Annotations = map[string]*string{annotation(write): new(string)}
+	for _, name := range l.outdated {
+		change.Metadata.Annotations[name] = nil
 	}
-	l.unanswered[second]++
-	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{"written":"%d",%q:"%d"}}}`, now.UnixNano(), slot(second), second)
-	return patch, func(body []byte) int {
-		var object struct {
-			Metadata struct{ Annotations map[string]string }
-		}
-		if err := json.Unmarshal(body, &object); err != nil {
-			log.Fatal(err)
-		}
-		l.mutex.Lock()
-		defer l.mutex.Unlock()
-		l.last = max(l.last, second)
-		l.unanswered[second]--
-		// A missing annotation counts as zero.
-		found, _ := strconv.ParseInt(object.Metadata.Annotations[slot(previous)], 10, 64)
-		if previous <= found {
-			return 0
-		}
-		if 0 < l.unanswered[found] {
-			log.Printf("a write without an answer has taken effect at least %d s late", previous-found)
-			return 0
-		}
-		return 1
+	l.removedBefore = previous
+	patch, err := json.Marshal(change)
+	if err != nil {
+		log.Fatal(err)
 	}
+	return patch, func(body []byte) int { return l.acknowledge(write, previous, body) }
+}
+
+// acknowledge records the answer to a write, which must contain the write that was the newest acknowledged one when it began.
+func (l *ledger) acknowledge(write, previous int64, body []byte) (lost int) {
+	var object annotated
+	if err := json.Unmarshal(body, &object); err != nil {
+		log.Fatal(err)
+	}
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if l.newest < write {
+		l.newest, l.outdated = write, nil
+		for name := range object.Metadata.Annotations {
+			if other, err := strconv.ParseInt(name, 10, 64); err == nil && other < write {
+				l.outdated = append(l.outdated, name)
+			}
+		}
+	}
+	// If later writes have overtaken this one, they have checked the previous write and may have removed its annotation.
+	if previous == 0 || previous < l.removedBefore || object.Metadata.Annotations[annotation(previous)] != nil {
+		return 0
+	}
+	return 1
 }
