@@ -96,19 +96,19 @@ fn carries_on_during_single_faults() {
 fn gives_proxy_to_released_cluster_without_restart() {
     const SERVERS: &str = r#"control_plane_nodes = ["h0", "h1", "h2"]"#;
     let Some(mut on) = Stacked::new(Engine::Terraform, 4) else { return };
-    let configure = |on: &Stacked, members: &str, more: &str| {
-        on.configure(&[0, 1, 2, 3], &[], &format!("{SERVERS}\netcd_members = {members}\n{more}"));
+    let configure = |on: &Stacked, members: &str| {
+        on.configure(&[0, 1, 2, 3], &[], &format!("{SERVERS}\netcd_members = {members}"));
     };
     let (before, after) = (r#"["h0", "h1", "h2"]"#, r#"["h1", "h2", "h3"]"#);
     on.use_release(&Release::build("1ea2cf97"));
-    configure(&on, before, "");
+    configure(&on, before);
     on.at().apply();
     let kubernetes = ["kube-apiserver-prod", "kube-controller-manager-prod", "kube-scheduler-prod"];
     let all = [&kubernetes[..], &["etcd-prod", "haproxy-prod", "keepalived-prod"]].concat();
     let (processes, components) = (shown(&on, &all, "MainPID"), shown(&on, &kubernetes, "MainPID"));
 
     on.use_current();
-    configure(&on, before, "");
+    configure(&on, before);
     on.at().apply_until_clean();
     assert_eq!(shown(&on, &all, "MainPID"), processes);
     status(on.at())
@@ -116,16 +116,17 @@ fn gives_proxy_to_released_cluster_without_restart() {
         .prints("advice: h0: kube-apiserver-prod.service needs a restart to use the etcd proxy");
     let mut check = on.at().command(&["plan"]);
     check.env("HA_REQUIRE_HEALTHY", "1");
-    on.at().output("plan", check).succeeds().prints("Change `restart_triggers`");
+    on.at().output("plan", check).succeeds().prints("terraform-provider-ha restart control-plane");
 
-    configure(&on, after, "");
+    configure(&on, after);
     on.at().apply_until_clean();
     assert_eq!(shown(&on, &kubernetes, "MainPID"), components);
 
     let topology = on.topology(&[1, 2, 3], &THREE);
     let mut trial = Trial::start(&topology);
-    configure(&on, after, r#"restart_triggers = { reason = "proxy" }"#);
-    assert_handed_over(&trial.during("restart_triggers", || drop(on.at().apply())));
+    assert_handed_over(&trial.during("restart", || {
+        on.at().subcommand(&["restart", "control-plane", "--yes"]).succeeds();
+    }));
     on.at().plan_is_empty();
     status(on.at()).succeeds().never_prints("etcd proxy");
     let proxies = topology.proxies();
