@@ -1,5 +1,6 @@
 //! Faults of etcd members and of whole hosts, and their effect on the [`Clients`] of a cluster that the provider or kubeadm has built.
 
+use std::fs;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -197,6 +198,11 @@ impl Topology<'_> {
         let all =
             self.servers.iter().flat_map(|it| cgroup::processes(&self.lab.hosts[*it].machine));
         let status = |process: Pid| {
+            // The directory alone does not identify a proxy, because its watchdog has the same one.
+            let line = fs::read_to_string(format!("/proc/{process}/cmdline")).ok()?;
+            if line.split('\0').nth(1) != Some("etcd-proxy") {
+                return None;
+            }
             let socket =
                 UnixStream::connect(format!("/proc/{process}/cwd/{STATUS_SOCKET}")).ok()?;
             Some((process, serde_json::from_reader(socket).ok()?))
