@@ -21,16 +21,13 @@ fn idle() -> Result<Directory> {
     Ok(on)
 }
 
-#[expect(clippy::unnecessary_wraps, reason = "one of several ways to do it, and others fail")]
-pub(crate) fn apply(on: &Directory) -> Result<()> {
-    on.apply();
-    Ok(())
-}
-
 /// Returns the milliseconds of an apply without a provider.
 pub(crate) fn apply_of_nothing() -> Result<f64> {
     let on = idle()?;
-    timed(|| apply(&on))
+    timed(|| {
+        on.apply();
+        Ok(())
+    })
 }
 
 pub(crate) fn less(ours: &[f64], engine: &[f64]) -> Vec<f64> {
@@ -43,7 +40,14 @@ pub(crate) fn machine() -> Result<String> {
     let version = String::from_utf8(version)?;
     let version = version.lines().next().unwrap_or_default();
     let cores = thread::available_parallelism()?;
-    Ok(format!("{version}, {cores} cores, {}", std::env::consts::ARCH))
+    Ok(format!("{version}, {cores} cores, {}", processor()?))
+}
+
+/// Returns the model of the processor, or its architecture if Linux names no model, as on arm64.
+fn processor() -> Result<String> {
+    let all = fs::read_to_string("/proc/cpuinfo")?;
+    let model = all.lines().find_map(|it| it.strip_prefix("model name")?.split_once(": "));
+    Ok(model.map_or(std::env::consts::ARCH, |(_, model)| model).to_owned())
 }
 
 /// Returns the directory for the logs of a benchmark, such as `target/bench/operations`.

@@ -98,7 +98,7 @@ fn module() -> Result<[f64; 3]> {
 }
 
 fn apply(on: &Stacked, log: &str) -> f64 {
-    on.run_logged(&["apply", "-auto-approve"], &logs("growth").join(log)).as_secs_f64()
+    on.at().run_logged(&["apply", "-auto-approve"], &logs("growth").join(log)).as_secs_f64()
 }
 
 fn plan(on: &Stacked) -> f64 {

@@ -149,7 +149,7 @@ impl Side {
     }
 
     fn timed_apply(&self, log: &str) -> f64 {
-        self.on.run_logged(&["apply", "-auto-approve"], &self.logs.join(log)).as_secs_f64()
+        self.on.at().run_logged(&["apply", "-auto-approve"], &self.logs.join(log)).as_secs_f64()
     }
 
     /// Measures one apply, and asserts that it has left nothing to do.
@@ -172,7 +172,7 @@ impl Side {
 
     /// Measures plans without a change. Logging would be a noticeable part of a plan, so the logged one is not counted.
     fn plans(&mut self) {
-        self.on.run_logged(&["plan"], &self.logs.join("2-plan"));
+        self.on.at().run_logged(&["plan"], &self.logs.join("2-plan"));
         let plan = |_| {
             let began = Instant::now();
             self.on.at().plan_is_empty();

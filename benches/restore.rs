@@ -31,7 +31,7 @@ use harness::local_control_plane::{ControlPlaneEnv, ETCD, NODES, VERSION};
 use serde_json::Value;
 
 use self::comparison::{Row, alternate, load, table, timed};
-use self::floor::{apply, apply_of_nothing, less, machine};
+use self::floor::{apply_of_nothing, less, logs, machine};
 use self::report::{Result, outcome, report};
 use self::snapshots::SNAPSHOTS;
 use self::stack::{
@@ -61,6 +61,11 @@ fn compare() -> Result<()> {
     let table = format!("{head}\n\n{}", table("by hand", &rows)?);
     eprintln!("{table}");
     report("restore", &table)
+}
+
+/// Applies, and keeps the provider's log under the name `log`.
+fn apply(on: &ControlPlaneEnv, log: &str) {
+    on.run_logged(&["apply", "-auto-approve"], &logs("restore").join(log));
 }
 
 /// Writes keys until the first member of the provider's cluster reports a database of at least `least` bytes.
@@ -131,7 +136,7 @@ impl Sides {
     fn data(&self) -> Result<f64> {
         self.spec_restore("1", "");
         let took = timed(|| {
-            apply(&self.on)?;
+            apply(&self.on, "etcd");
             write(&self.on, NODES[0])
         });
         clear(&self.on)?;
@@ -145,7 +150,7 @@ impl Sides {
         let (on, began) = (&self.on, Instant::now());
         let (back, ended) = thread::scope(|scope| {
             let applied = scope.spawn(|| {
-                on.apply();
+                apply(on, "control-plane");
                 began.elapsed()
             });
             let (mut is_down, mut back) = (false, None);

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -126,6 +127,24 @@ impl Directory {
     /// Runs the engine to completion, whatever its exit status.
     pub fn run(&self, arguments: &[&str]) -> Run {
         self.output(&arguments.join(" "), self.command(arguments))
+    }
+
+    /// Runs a command of the engine that must succeed, and returns its duration. Writes the provider's log, which has timestamps, to
+    /// `files` with the extension `log`, and the output to `files` with the extension `out`.
+    #[track_caller]
+    pub fn run_logged(&self, arguments: &[&str], files: &Path) -> Duration {
+        let log = files.with_extension("log");
+        fs::create_dir_all(files.parent().unwrap()).unwrap();
+        // The engine appends to its log.
+        fs::write(&log, "").unwrap();
+        let mut command = self.command(arguments);
+        command.env("TF_LOG_PROVIDER", "DEBUG").env("TF_LOG_PATH", &log);
+        let began = Instant::now();
+        let run = self.output(&arguments.join(" "), command);
+        let took = began.elapsed();
+        fs::write(files.with_extension("out"), &run.text).unwrap();
+        run.succeeds();
+        took
     }
 
     /// Runs a plan that must succeed.

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use crate::engine::Engine;
 use crate::lab::Lab;
@@ -187,23 +186,5 @@ resource "ha_kubeconfig_file" "admin" {{
     pub fn until_balanced(&self, hosts: &[usize]) {
         let is_balanced = || hosts.iter().all(|it| self.env.up(*it) == hosts.len()).then_some(());
         until("the load balancers agree on the API servers", is_balanced);
-    }
-
-    /// Runs a command of the engine that must succeed, and returns its duration. Writes the provider's log, which has timestamps, to
-    /// `files` with the extension `log`, and the output to `files` with the extension `out`.
-    #[track_caller]
-    pub fn run_logged(&self, arguments: &[&str], files: &Path) -> Duration {
-        let log = files.with_extension("log");
-        fs::create_dir_all(files.parent().unwrap()).unwrap();
-        // The engine appends to its log.
-        fs::write(&log, "").unwrap();
-        let mut command = self.at().command(arguments);
-        command.env("TF_LOG_PROVIDER", "DEBUG").env("TF_LOG_PATH", &log);
-        let began = Instant::now();
-        let run = self.at().output(&arguments.join(" "), command);
-        let took = began.elapsed();
-        fs::write(files.with_extension("out"), &run.text).unwrap();
-        run.succeeds();
-        took
     }
 }
