@@ -157,7 +157,8 @@ impl Service {
         cluster.repairs(&self.drift("is frozen"));
     }
 
-    /// Freezes a service that its host restarts within seconds. No apply is needed, and a plan may be too late to report it.
+    /// Freezes keepalived, which the monitor on its host restarts within seconds. No apply is needed, and a plan may be too late to
+    /// report it.
     fn freeze_until_restarted(self, cluster: &Cluster<'_>) {
         let frozen = self.main_process(cluster);
         self.systemctl(cluster, "kill --signal=STOP");

@@ -16,7 +16,7 @@ pub(super) fn all() -> Vec<Cell> {
             rebuilds(it, &format!("truncate -s 20480 {DB}"));
         }),
         Cell::new("etcd: older copy", |it| {
-            while_stopped(it, "cp -a member /root/older");
+            run_while_stopped(it, "cp -a member /root/older");
             it.becomes_clean();
             etcdctl(it, "a", "put fruit pear");
             // A follower that has acknowledged the write is expected to have it.
@@ -60,15 +60,22 @@ fn member_id(cluster: &Cluster<'_>) -> String {
     etcdctl(cluster, "a", "member list").lines().find(|it| it.contains(", c, ")).unwrap().to_owned()
 }
 
+fn while_stopped(cluster: &Cluster<'_>, action: impl FnOnce()) {
+    cluster.ssh("c", "systemctl stop etcd-prod");
+    action();
+    cluster.ssh("c", "systemctl start --no-block etcd-prod");
+}
+
 /// Runs a command in the data directory while the member is stopped.
-fn while_stopped(cluster: &Cluster<'_>, command: &str) {
-    let steps = format!("systemctl stop etcd-prod && cd {DATA} && {command} && cd /");
-    cluster.ssh("c", &format!("{steps} && systemctl start --no-block etcd-prod"));
+fn run_while_stopped(cluster: &Cluster<'_>, command: &str) {
+    while_stopped(cluster, || {
+        cluster.ssh("c", &format!("cd {DATA} && {command}"));
+    });
 }
 
 fn rebuilds(cluster: &Cluster<'_>, damage: &str) {
     let before = member_id(cluster);
-    while_stopped(cluster, damage);
+    run_while_stopped(cluster, damage);
     let plan = cluster.comes_to_report(LOOPS);
     assert_eq!(plan.prints("remove").prints("aside").code, Some(2));
     cluster.apply_plan().succeeds();
@@ -81,7 +88,7 @@ fn rebuilds(cluster: &Cluster<'_>, damage: &str) {
 /// Gives the database to root, as `etcdutl defrag` does when root runs it.
 fn corrects_owner(cluster: &Cluster<'_>) {
     let before = member_id(cluster);
-    while_stopped(cluster, &format!("chown root: {DB}"));
+    run_while_stopped(cluster, &format!("chown root: {DB}"));
     cluster.repairs(LOOPS).prints("permission denied");
     assert_eq!(member_id(cluster), before, "it was rebuilt");
 }
@@ -89,7 +96,7 @@ fn corrects_owner(cluster: &Cluster<'_>) {
 /// Unmounts the data disk. The unit then restarts in a loop, and plans must agree at any point of that loop.
 fn waits_for_disk(cluster: &Cluster<'_>) {
     let before = member_id(cluster);
-    while_stopped(cluster, &format!("cd / && umount {DATA}"));
+    run_while_stopped(cluster, &format!("cd / && umount {DATA}"));
     cluster.reports("not mounted at");
     for _ in 0..5 {
         cluster.plan().plans_nothing().prints("not mounted at");
@@ -141,15 +148,15 @@ fn warns_of_full_disk(cluster: &Cluster<'_>) {
     cluster.reports("etcd-prod.service on c is running out of disk space").prints("Free space");
 
     // A member exits only when its database has to grow. So give it more to catch up with than its file can hold.
-    let size = database_size(cluster, "c");
-    cluster.ssh("c", "systemctl stop etcd-prod");
-    // The stop has freed the space that etcd had reserved for its next WAL file.
-    lab.fill(number("c"), "/srv/disk");
-    for _ in 0..size.div_ceil(1 << 20) {
-        write_megabyte(cluster);
-    }
-    etcdctl(cluster, "a", "del filler");
-    cluster.ssh("c", "systemctl start --no-block etcd-prod");
+    let size: u64 = cluster.ssh("c", &format!("stat -c %s {DB}")).trim().parse().unwrap();
+    while_stopped(cluster, || {
+        // The stop has freed the space that etcd had reserved for its next WAL file.
+        lab.fill(number("c"), "/srv/disk");
+        for _ in 0..size.div_ceil(1 << 20) {
+            write_megabyte(cluster);
+        }
+        etcdctl(cluster, "a", "del filler");
+    });
     let plan = cluster.comes_to_report("etcd-prod.service on c exits because its disk is full");
     plan.prints("no space left on device").plans_nothing();
     lab.free(number("c"), "/srv/disk");
