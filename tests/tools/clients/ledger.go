@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"log"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 )
@@ -29,8 +30,11 @@ type annotated struct {
 	} `json:"metadata"`
 }
 
+// The annotations of this process begin with this prefix. Clients in a pod write to the same objects, and must keep theirs.
+var ownPrefix = strconv.FormatInt(time.Now().UnixNano(), 10) + "-"
+
 func annotation(write int64) string {
-	return strconv.FormatInt(write, 10)
+	return ownPrefix + strconv.FormatInt(write, 10)
 }
 
 // begin returns the patch of a write, and the function to call with the patched object. That function returns the number of lost writes.
@@ -62,7 +66,8 @@ func (l *ledger) acknowledge(write, previous int64, body []byte) (lost int) {
 	if l.newest < write {
 		l.newest, l.outdated = write, nil
 		for name := range object.Metadata.Annotations {
-			if other, err := strconv.ParseInt(name, 10, 64); err == nil && other < write {
+			began, isOwn := strings.CutPrefix(name, ownPrefix)
+			if other, err := strconv.ParseInt(began, 10, 64); isOwn && err == nil && other < write {
 				l.outdated = append(l.outdated, name)
 			}
 		}
