@@ -37,9 +37,14 @@ pub(super) struct Capture<'a> {
 }
 
 impl<'a> Capture<'a> {
-    /// Returns `None` unless `UPDATE=released` is set.
+    /// Returns true if `UPDATE=released` is set.
+    pub(super) fn is_requested() -> bool {
+        env::var("UPDATE").is_ok_and(|it| it == "released")
+    }
+
+    /// Returns `None` unless a capture [is requested](Self::is_requested).
     pub(super) fn if_requested(cluster: &'a NodesEnv<'a>, fixtures: &'a Path) -> Option<Self> {
-        env::var("UPDATE").is_ok_and(|it| it == "released").then_some(Self { cluster, fixtures })
+        Self::is_requested().then_some(Self { cluster, fixtures })
     }
 
     /// Applies, and saves the notes that the first host has only during its maintenance.

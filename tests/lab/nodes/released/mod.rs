@@ -97,6 +97,10 @@ fn updates(released: &Released) {
     env.example.variables.insert("dns_server", bind.server.to_string());
     env.example.secret = Some(bind.secret.clone());
 
+    // Fixtures must have the default settings, so a capture needs a disk with enough room.
+    if released.is_corrected && !Capture::is_requested() {
+        tolerate_full_disk(&mut env);
+    }
     use_provider(&env, release.provider(), &release.agents());
     build_cluster(&mut env, &paths::repository().join(&directory));
 
@@ -120,6 +124,13 @@ fn updates(released: &Released) {
     finish_rotation_and_maintenance(&mut env);
     assert!(processes(&env).iter().all(|(service, id)| processes_before[service] != *id));
     assert_ne!(pods(&env), pods_before);
+}
+
+/// Turns off the default eviction thresholds that the [`CORRECTIONS`] bring. With them, a kubelet runs no pods on a machine whose disk
+/// is more than 85 % full.
+fn tolerate_full_disk(env: &mut NodesEnv<'_>) {
+    let kubelet = json!({ "mergeDefaultEvictionSettings": false });
+    env.example.variables.insert("kubelet_config", kubelet.to_string());
 }
 
 /// Selects the provider and the agents for all later runs of the engine.
@@ -167,9 +178,8 @@ fn finish_rotation_and_maintenance(env: &mut NodesEnv<'_>) {
     fs::write(at.path("terraform.tfstate"), state.to_string()).unwrap();
 
     env.example.variables.insert("trust_previous_ca", "false".to_owned());
-    // The kubelets restart now, and the disk of this machine may be fuller than their default thresholds allow.
-    let kubelet = json!({ "mergeDefaultEvictionSettings": false });
-    env.example.variables.insert("kubelet_config", kubelet.to_string());
+    // The kubelets restart now, and read their corrected files.
+    tolerate_full_disk(env);
     env.example.apply_until_clean().prints("ha_maintenance.this: Modifications complete");
     for (name, host) in HOSTS {
         assert_eq!(env.on.lab().ssh(host, "cat /root/maintenance"), "maintained\n", "{name}");
