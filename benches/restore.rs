@@ -63,7 +63,7 @@ fn compare() -> Result<()> {
     report("restore", &table)
 }
 
-/// Applies, and keeps the provider's log under the name `log`.
+/// Runs `terraform apply`, and writes the provider's log to the file `<log>.log` among the logs of this benchmark.
 fn apply(on: &ControlPlaneEnv, log: &str) {
     on.run_logged(&["apply", "-auto-approve"], &logs("restore").join(log));
 }

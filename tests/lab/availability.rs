@@ -30,7 +30,7 @@ fn assert_carries_on(outcome: &Outcome) {
     let (lap, pauses) = (&outcome.lap, &outcome.lap.pauses);
     let longest = [pauses.writers, pauses.watches, pauses.controller_manager, pauses.scheduler];
     assert!(longest.iter().chain([&lap.last_failure]).all(|it| *it < FAILOVER), "{outcome:?}");
-    assert!(0 < lap.writes && lap.lost == 0 && outcome.exits == 0, "{outcome:?}");
+    assert!(0 < lap.writes && outcome.exits == 0, "{outcome:?}");
 }
 
 #[track_caller]

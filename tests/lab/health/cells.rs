@@ -157,8 +157,8 @@ impl Service {
         cluster.repairs(&self.drift("is frozen"));
     }
 
-    /// Freezes keepalived, which the monitor on its host restarts within seconds. No apply is needed, and a plan may be too late to
-    /// report it.
+    /// Freezes keepalived, and waits until the monitor on its host has restarted it. Unlike [`Self::freeze`], this expects no drift in a
+    /// plan, because the restart often happens before the plan has looked at the host.
     fn freeze_until_restarted(self, cluster: &Cluster<'_>) {
         let frozen = self.main_process(cluster);
         self.systemctl(cluster, "kill --signal=STOP");

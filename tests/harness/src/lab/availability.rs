@@ -104,8 +104,11 @@ impl<'a> Trial<'a> {
         Self { on, clients: [Place::Outside].iter().chain(inside).map(start).collect() }
     }
 
+    /// Ends the current lap at each place. Panics if an acknowledged write was lost, which no fault excuses.
     fn laps(&mut self) -> Vec<Lap> {
-        self.clients.iter_mut().map(|it| it.1.lap()).collect()
+        let laps: Vec<_> = self.clients.iter_mut().map(|it| it.1.lap()).collect();
+        assert!(laps.iter().all(|it| it.lost == 0), "acknowledged writes were lost: {laps:?}");
+        laps
     }
 
     /// Observes the cluster during `work`.
