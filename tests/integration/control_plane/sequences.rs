@@ -10,7 +10,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use harness::engine::Engine;
-use harness::local_control_plane::{ControlPlaneEnv, PORT};
+use harness::local_control_plane::{ControlPlaneEnv, ETCD, PORT, VERSION};
 use harness::local_hosts::processes_of;
 use harness::processes::{children, gogc, until};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -130,7 +130,10 @@ impl Real {
             }
             resources[resource.type_name()]["this"] = arguments;
         }
+        // Only these versions are among the binaries of the local hosts.
+        resources["ha_etcd_cluster"]["this"]["version"] = ETCD.into();
         let control_plane = &mut resources["ha_control_plane"]["this"];
+        control_plane["version"] = VERSION.into();
         for component in ["api_server", "controller_manager", "scheduler"] {
             control_plane[component]["environment"] =
                 gogc().map_or(Json::Null, |it| json!({"GOGC": it}));
