@@ -22,7 +22,8 @@ impl Lab {
     pub fn shut_down(&self, host: usize) {
         // The host may go down before SSH gets an answer.
         self.ssh_as("root", host, "systemctl poweroff");
-        assert!(self.hosts[host].ends_within(SHUTDOWN_TIMEOUT), "h{host} does not shut down");
+        let is_off = self.hosts[host].ends_within(SHUTDOWN_TIMEOUT);
+        assert!(is_off, "h{host} does not shut down\n{}", self.end_of_console(host));
     }
 
     /// Starts a host that is off, and waits for SSH. Packet filter rules remain; a pulled cable is plugged in.
@@ -34,12 +35,13 @@ impl Lab {
     /// Reboots the host in an orderly way, and waits for SSH.
     pub fn reboot(&self, host: usize) {
         let before = self.boot_id(host);
-        self.ssh_as("root", host, "systemctl reboot");
+        // The host may go down before SSH gets an answer.
+        let answer = self.ssh_as("root", host, "systemctl reboot");
         let again = within(SHUTDOWN_TIMEOUT, || {
             let now = self.ssh_as("root", host, BOOT_ID);
             now.status.success() && String::from_utf8_lossy(&now.stdout) != before
         });
-        assert!(again, "h{host} does not reboot");
+        assert!(again, "h{host} does not reboot: {answer:?}\n{}", self.end_of_console(host));
         self.answers(host).unwrap();
     }
 

@@ -288,11 +288,15 @@ impl Lab {
         if is_settled && self.hosts[host].is_running() {
             return Ok(());
         }
+        Err(format!("h{host} does not answer: {printed}\n{}", self.end_of_console(host)))
+    }
+
+    /// Returns the last lines on the console of a host, for the message of a failure.
+    fn end_of_console(&self, host: usize) -> String {
         let console = fs::read(self.hosts[host].console()).unwrap_or_default();
         let console = String::from_utf8_lossy(&console);
-        let tail: Vec<_> = console.lines().rev().take(10).collect();
-        let tail: Vec<_> = tail.into_iter().rev().collect();
-        Err(format!("h{host} does not answer: {printed}\non its console:\n{}", tail.join("\n")))
+        let lines: Vec<_> = console.lines().collect();
+        format!("on its console:\n{}", lines[lines.len().saturating_sub(30)..].join("\n"))
     }
 }
 
