@@ -104,7 +104,8 @@ impl<'a> Trial<'a> {
         Self { on, clients: [Place::Outside].iter().chain(inside).map(start).collect() }
     }
 
-    /// Ends the current lap at each place. Panics if an acknowledged write was lost, which no fault excuses.
+    /// Returns what each group of clients has measured since the previous call. Panics if the cluster has lost a write that it had
+    /// acknowledged.
     fn laps(&mut self) -> Vec<Lap> {
         let laps: Vec<_> = self.clients.iter_mut().map(|it| it.1.lap()).collect();
         assert!(laps.iter().all(|it| it.lost == 0), "acknowledged writes were lost: {laps:?}");

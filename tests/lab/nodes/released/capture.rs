@@ -37,12 +37,12 @@ pub(super) struct Capture<'a> {
 }
 
 impl<'a> Capture<'a> {
-    /// Returns true if `UPDATE=released` is set.
+    /// Returns true if the environment has `UPDATE=released`, which asks the test to save its cluster as fixtures.
     pub(super) fn is_requested() -> bool {
         env::var("UPDATE").is_ok_and(|it| it == "released")
     }
 
-    /// Returns `None` unless a capture [is requested](Self::is_requested).
+    /// Returns a writer that saves the cluster in the directory `fixtures`, or `None` unless `UPDATE=released` is set.
     pub(super) fn if_requested(cluster: &'a NodesEnv<'a>, fixtures: &'a Path) -> Option<Self> {
         Self::is_requested().then_some(Self { cluster, fixtures })
     }

@@ -97,7 +97,7 @@ fn updates(released: &Released) {
     env.example.variables.insert("dns_server", bind.server.to_string());
     env.example.secret = Some(bind.secret.clone());
 
-    // Fixtures must have the default settings, so a capture needs a disk with enough room.
+    // Only corrected releases keep the kubelet's disk thresholds. A run that saves fixtures must not change the default settings.
     if released.is_corrected && !Capture::is_requested() {
         tolerate_full_disk(&mut env);
     }
@@ -126,8 +126,8 @@ fn updates(released: &Released) {
     assert_ne!(pods(&env), pods_before);
 }
 
-/// Turns off the default eviction thresholds that the [`CORRECTIONS`] bring. With them, a kubelet runs no pods on a machine whose disk
-/// is more than 85 % full.
+/// Configures the kubelets to ignore a nearly full disk. By default they run no new pods once less than 15 % of it is free, which is
+/// common on the machines that run the tests.
 fn tolerate_full_disk(env: &mut NodesEnv<'_>) {
     let kubelet = json!({ "mergeDefaultEvictionSettings": false });
     env.example.variables.insert("kubelet_config", kubelet.to_string());
