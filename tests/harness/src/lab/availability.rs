@@ -135,6 +135,8 @@ impl<'a> Trial<'a> {
     pub fn inject(&mut self, fault: Fault, role: Role, lasts: Duration) -> [Outcome; 2] {
         let (on, lab) = (self.on, self.on.lab);
         let host = on.choose(role, fault);
+        // Choosing the host may have moved the leaders. Check for lost writes before these clients are replaced.
+        self.laps();
         // New clients spread over all API servers. The old ones have left the hosts of earlier faults.
         for (place, clients) in &mut self.clients {
             clients.stop();
