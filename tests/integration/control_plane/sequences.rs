@@ -18,6 +18,7 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use testkit::sequences::{
     self, Config, Credential, Error, IDENTITY, Interrupt, Key, Machine, Outcome, Resource, System,
+    Versions,
 };
 
 /// The largest number of runs that shorten a failing sequence. Each takes minutes.
@@ -123,17 +124,15 @@ impl Real {
             |it| json!({"address": self.address(it), "transport": "local", "root": self.root(it)});
         let kubeconfig = json!({"control_plane": "${ha_control_plane.this.access}", "path": self.on.path("kubeconfig")});
         let mut resources = json!({"ha_kubeconfig_file": {"admin": kubeconfig}});
+        let versions = Versions { etcd: ETCD, kubernetes: VERSION };
         for resource in Resource::ALL {
-            let mut arguments = config.arguments(resource, host);
+            let mut arguments = config.arguments(resource, versions, host);
             if let Some(name) = resource.etcd_attribute() {
                 arguments[name] = "${ha_etcd_cluster.this.access}".into();
             }
             resources[resource.type_name()]["this"] = arguments;
         }
-        // Only these versions are among the binaries of the local hosts.
-        resources["ha_etcd_cluster"]["this"]["version"] = ETCD.into();
         let control_plane = &mut resources["ha_control_plane"]["this"];
-        control_plane["version"] = VERSION.into();
         for component in ["api_server", "controller_manager", "scheduler"] {
             control_plane[component]["environment"] =
                 gogc().map_or(Json::Null, |it| json!({"GOGC": it}));

@@ -145,6 +145,13 @@ impl Restore {
     }
 }
 
+/// The versions that a system installs. They stay the same throughout a sequence.
+#[derive(Clone, Copy, Debug)]
+pub struct Versions {
+    pub etcd: &'static str,
+    pub kubernetes: &'static str,
+}
+
 /// The arguments that an operator edits.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
@@ -191,14 +198,19 @@ impl Config {
 
     /// Returns the arguments of a resource, without [its reference to etcd](Resource::etcd_attribute). `host` returns the
     /// `host` object of a machine.
-    pub fn arguments(&self, resource: Resource, host: impl Fn(Machine) -> Json) -> Json {
+    pub fn arguments(
+        &self,
+        resource: Resource,
+        versions: Versions,
+        host: impl Fn(Machine) -> Json,
+    ) -> Json {
         let element = |(key, it): (&char, &Machine)| (key.to_string(), json!({"host": host(*it)}));
         let hosts: serde_json::Map<_, _> = self.hosts(resource).iter().map(element).collect();
         let keys = self.rotations.iter().filter(|(key, _)| key.resource() == resource);
         let rotations: BTreeMap<_, _> = keys.map(|(key, it)| (key.attribute(), it)).collect();
         match resource {
             Resource::Etcd => json!({
-                "name": "prod", "version": "3.6.16", "members": hosts, "lost_hosts": self.lost_hosts,
+                "name": "prod", "version": versions.etcd, "members": hosts, "lost_hosts": self.lost_hosts,
                 "rotations": rotations, "trust_previous_ca": self.trusts_previous(Key::EtcdCa),
                 "restore": self.restore.as_ref().map(Restore::arguments),
             }),
@@ -207,7 +219,7 @@ impl Config {
                 "triggers": {"now": self.snapshot_trigger.to_string()},
             }),
             Resource::ControlPlane => json!({
-                "name": "prod", "version": "1.34.4", "endpoint": "api.example.test:6443", "shutdown_delay": "0s",
+                "name": "prod", "version": versions.kubernetes, "endpoint": "api.example.test:6443", "shutdown_delay": "0s",
                 "nodes": hosts, "lost_hosts": self.lost_hosts,
                 "rotations": rotations, "trust_previous_ca": self.trusts_previous(Key::Ca),
                 "trust_previous_service_account_key": self.trusts_previous(Key::ServiceAccount),

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-pub use self::config::{Config, IDENTITY, Key, MACHINES, Machine, Resource};
+pub use self::config::{Config, IDENTITY, Key, MACHINES, Machine, Resource, Versions};
 pub use self::credentials::Credential;
 use self::operator::Operator;
 pub use self::step::{Interrupt, Kind};

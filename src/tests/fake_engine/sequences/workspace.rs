@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::OptionFuture;
 use serde_json::{Map, Value as Json, json};
 use testkit::hosts::FakeHost;
-use testkit::sequences::{Config, Error, IDENTITY, MACHINES, Machine, Resource};
+use testkit::sequences::{Config, Error, IDENTITY, MACHINES, Machine, Resource, Versions};
 use tfplugin::api::{Saved, erase_resource};
 use tfplugin::value::Datum;
 use tokio_util::sync::CancellationToken;
@@ -22,6 +22,10 @@ use crate::resources::etcd_backup::EtcdBackup;
 use crate::resources::etcd_cluster::EtcdCluster;
 use crate::tests::fake_engine::{Terraform, cancellable};
 
+/// The versions of etcd and Kubernetes that the hosts can install, the older one first.
+pub(super) const ETCD_VERSIONS: [&str; 2] = ["3.6.16", "3.7.1"];
+pub(super) const KUBERNETES_VERSIONS: [&str; 2] = ["1.34.4", "1.35.4"];
+
 /// The arguments of the three resources.
 pub(super) trait Configuration {
     /// Returns the arguments of a resource, without its reference to etcd.
@@ -30,7 +34,8 @@ pub(super) trait Configuration {
 
 impl Configuration for Config {
     fn arguments(&self, resource: Resource, workspace: &Workspace) -> Json {
-        self.arguments(resource, |machine| {
+        let versions = Versions { etcd: ETCD_VERSIONS[0], kubernetes: KUBERNETES_VERSIONS[0] };
+        self.arguments(resource, versions, |machine| {
             let host_key = workspace.machines.host(&address(machine)).host_key();
             // Without `host_key`, the provider pins the first key that it sees.
             let is_original = host_key == FakeHost::new(&address(machine)).host_key();
@@ -62,10 +67,9 @@ pub(super) struct Workspace {
 impl Workspace {
     /// Creates empty machines and an empty state.
     pub(super) fn new() -> Self {
-        let mut files =
-            Vec::from(["3.6.16", "3.7.1"].map(|it| format!("etcd-v{it}-linux-amd64.tar.gz")));
+        let mut files = Vec::from(ETCD_VERSIONS.map(|it| format!("etcd-v{it}-linux-amd64.tar.gz")));
         for binary in ["kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
-            files.extend(["1.34.4", "1.35.4"].map(|it| format!("v{it}/bin/linux/amd64/{binary}")));
+            files.extend(KUBERNETES_VERSIONS.map(|it| format!("v{it}/bin/linux/amd64/{binary}")));
         }
         let checksums: Map<_, _> =
             files.into_iter().map(|it| (it, Json::from("a".repeat(64)))).collect();

@@ -7,14 +7,14 @@ use serde_json::{Map, Value as Json, json};
 use testkit::sequences::{Machine, Resource};
 
 use crate::tests::fake_engine::sequences::address;
-use crate::tests::fake_engine::sequences::workspace::{Configuration, Workspace};
+use crate::tests::fake_engine::sequences::workspace::{
+    Configuration, ETCD_VERSIONS, KUBERNETES_VERSIONS, Workspace,
+};
 
 /// The machines of the control plane. They are never replaced.
 pub(super) const NODES: [Machine; 2] = [Machine(11), Machine(12)];
 /// The directory of snapshots on the hosts.
 pub(super) const SNAPSHOTS: &str = "/srv/etcd";
-pub(super) const ETCD_VERSIONS: [&str; 2] = ["3.6.16", "3.7.1"];
-pub(super) const KUBERNETES_VERSIONS: [&str; 2] = ["1.34.4", "1.35.4"];
 
 /// An entry of `members`.
 #[derive(Clone, Copy, Debug)]

@@ -3,8 +3,9 @@
 use serde_json::{Value as Json, json};
 use testkit::sequences::Machine;
 
-use super::config::{ETCD_VERSIONS, KUBERNETES_VERSIONS, Member, NODES, SNAPSHOTS};
+use super::config::{Member, NODES, SNAPSHOTS};
 use super::{Sequence, Theme};
+use crate::tests::fake_engine::sequences::workspace::{ETCD_VERSIONS, KUBERNETES_VERSIONS};
 
 #[derive(Clone, Copy, Debug)]
 enum Edit {

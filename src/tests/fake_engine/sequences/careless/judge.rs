@@ -9,11 +9,12 @@ use std::collections::BTreeSet;
 use serde_json::Value as Json;
 use testkit::sequences::Machine;
 
-use super::config::{Config, KUBERNETES_VERSIONS, SNAPSHOTS};
+use super::config::{Config, SNAPSHOTS};
 use super::{Counts, Event};
 use crate::actions::etcd::fake::Programs as Etcd;
 use crate::actions::fake_stack::{Machines, member_objects};
 use crate::tests::fake_engine::sequences::address;
+use crate::tests::fake_engine::sequences::workspace::KUBERNETES_VERSIONS;
 
 /// The names of Secrets.
 type Writes = BTreeSet<String>;
