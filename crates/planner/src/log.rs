@@ -138,11 +138,16 @@ impl Entry {
         #[derive(Deserialize)]
         struct Line {
             level: String,
+            #[serde(default)]
+            caller: String,
             msg: String,
             error: Option<String>,
         }
-        let Line { level, msg, error } = serde_json::from_str(line).ok()?;
-        let is_fatal = matches!(level.as_str(), "fatal" | "panic");
+        let Line { level, caller, msg, error } = serde_json::from_str(line).ok()?;
+        // If etcd cannot repair a half-written log record, only a warning has the reason, such as a full disk. The fatal message that
+        // follows describes the record.
+        let is_failed_repair = level == "warn" && caller.starts_with("wal/repair.go:");
+        let is_fatal = is_failed_repair || matches!(level.as_str(), "fatal" | "panic");
         let text = match error {
             // etcd logs every startup error under this message.
             Some(error) if msg == "discovery failed" => error,

@@ -10,6 +10,11 @@ const STATE: &str = "/var/lib/ha-agent";
 /// The parent of the member's data directory.
 const DATA: &str = "/var/lib/etcd";
 
+/// A Perl program that ends etcd's write-ahead log with a half-written record. It removes the zeros that reserve space, except those
+/// that pad the last record to eight bytes. The new record claims 4096 bytes, and has eight.
+const ADD_HALF_RECORD: &str =
+    r#"s/[^\0]\K\0+\z//; $_ .= "\0" x (-length() % 8) . pack("Q<", 4096) . "x" x 8"#;
+
 #[test]
 fn repairs_member_while_other_disk_is_unwritable() {
     let Some(on) = &Cluster::new(Engine::Tofu, 3) else { return };
@@ -63,6 +68,14 @@ fn repairs_member_while_other_data_disk_is_unwritable() {
         on.etcdctl(0, &["put", key, &"x".repeat(120_000)]);
     }
     repairs("full");
+
+    // A full disk can cut a write short. etcd then fails to make the copy with which its repair begins.
+    on.lab.free(2, DATA);
+    on.lab.ssh(2, &format!("perl -0777 -pi -e '{ADD_HALF_RECORD}' {DATA}/prod/member/wal/*.wal"));
+    on.lab.fill(2, DATA);
+    repairs("full");
+    assert!(on.lab.ssh(2, "journalctl -u etcd-prod").contains("failed to repair WAL"));
+
     on.lab.free(2, DATA);
     on.lab.ssh(2, &format!("mount -o remount,ro {DATA}"));
     repairs("read-only");

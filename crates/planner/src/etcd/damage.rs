@@ -203,6 +203,21 @@ mod tests {
         }
     }
 
+    /// A full disk cuts the last record of the log short. To repair that, etcd first copies the file, which fails on the same disk. The
+    /// messages are those of etcd 3.7.4, with shorter paths.
+    #[test]
+    fn blames_full_disk_for_failed_repair() {
+        let log = r#"
+{"level":"info","caller":"wal/repair.go:42","msg":"repairing","path":"b.wal"}
+{"level":"warn","caller":"wal/repair.go:82","msg":"failed to copy","error":"write b.wal.broken: copy_file_range: no space left on device"}
+{"level":"fatal","caller":"etcdserver/bootstrap.go:665","msg":"failed to repair WAL","error":"unexpected EOF: [wal] max entry size limit exceeded"}
+etcd-prod.service: Main process exited, code=exited, status=1/FAILURE
+"#;
+        let line = "failed to copy: write b.wal.broken: copy_file_range: no space left on device";
+        let exit = Exit { line: line.to_owned(), is_damage: false, is_disk_unwritable: true };
+        assert_eq!(Exit::of(log), Some(exit));
+    }
+
     #[test]
     fn blames_no_data_for_other_exits() {
         for output in [
