@@ -15,6 +15,9 @@ use crate::lab::program::run;
 /// The directory of the member's data.
 const DATA: &str = "/var/lib/etcd/prod";
 
+/// The directory that has the member's data while its file system is exchanged.
+const COPY: &str = "/srv/data";
+
 /// The condition for the packets that a lossy link drops.
 const FIFTH: &str = "numgen random mod 100 < 20";
 
@@ -32,7 +35,9 @@ impl Victim<'_> {
     /// Does the work that a fault needs beforehand, and that clients would notice.
     pub(super) fn prepare(&self, fault: Fault) {
         if fault == Fault::Host(Mishap::OutOfDisk) {
-            self.move_data(&format!("mount -t tmpfs -o size=700m lab {DATA}"));
+            // The data grows with every cell. Once the filler is gone, etcd needs room to repair its log and to catch up.
+            let size = format!("$(($(du -sm --apparent-size {COPY} | cut -f1) + 512))m");
+            self.move_data(&format!("mount -t tmpfs -o size={size} lab {DATA}"));
         }
     }
 
@@ -169,8 +174,8 @@ impl Victim<'_> {
     /// Copies the member's data to the file system that `change` puts at its directory.
     fn move_data(&self, change: &str) {
         let script = format!(
-            "systemctl stop etcd-prod && mkdir /srv/data && cp -a {DATA}/. /srv/data && rm -r {DATA}/* && {change} && \
-             cp -a /srv/data/. {DATA} && rm -r /srv/data && systemctl start etcd-prod"
+            "systemctl stop etcd-prod && mkdir {COPY} && cp -a {DATA}/. {COPY} && rm -r {DATA}/* && {change} && \
+             cp -a {COPY}/. {DATA} && rm -r {COPY} && systemctl start etcd-prod"
         );
         self.on.lab.ssh(self.host, &script);
         self.on.until_healthy();
