@@ -56,7 +56,8 @@ pub fn vrrp_interface(config: &str) -> Option<Interface> {
 ///
 /// The holder is never preempted, so a returning node causes no failover. A node whose proxy is down cannot hold the address. When two
 /// holders meet, the one with the clients wins, because its monitor has raised its priority. The other advertises once more, so that
-/// the winner is the last to announce the address.
+/// the winner is the last to announce the address. That advertisement is lost if the loser can receive but not send. A new holder
+/// therefore repeats its announcement after one second, rather than after keepalived's default of five.
 ///
 /// keepalived locks its memory. On a host that runs out of memory it would otherwise stall for seconds, and announce the address again
 /// after another node has taken it.
@@ -105,6 +106,7 @@ vrrp_instance {name} {{
     virtual_router_id {router_id}
     priority {priority}
     advert_int {advertisement}
+    garp_master_delay 1
     garp_master_refresh 5
     higher_prio_send_advert
     unicast_src_ip {own}
@@ -208,6 +210,7 @@ vrrp_instance api {
     virtual_router_id 71
     priority 199
     advert_int 0.30
+    garp_master_delay 1
     garp_master_refresh 5
     higher_prio_send_advert
     unicast_src_ip 10.0.0.12
