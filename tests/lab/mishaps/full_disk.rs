@@ -10,8 +10,8 @@ const STATE: &str = "/var/lib/ha-agent";
 /// The parent of the member's data directory.
 const DATA: &str = "/var/lib/etcd";
 
-/// A Perl program that ends etcd's write-ahead log with a half-written record. It removes the zeros that reserve space, except those
-/// that pad the last record to eight bytes. The new record claims 4096 bytes, and has eight.
+/// A Perl program that appends a half-written record to etcd's write-ahead log. It removes the unused zeros at the end of the file, and
+/// pads the last record to a multiple of eight bytes. Then it adds a header that announces 4096 bytes, followed by only eight.
 const ADD_HALF_RECORD: &str =
     r#"s/[^\0]\K\0+\z//; $_ .= "\0" x (-length() % 8) . pack("Q<", 4096) . "x" x 8"#;
 
@@ -69,7 +69,7 @@ fn repairs_member_while_other_data_disk_is_unwritable() {
     }
     repairs("full");
 
-    // A full disk can cut a write short. etcd then fails to make the copy with which its repair begins.
+    // A full disk can cut a write short. To repair the log, etcd must first copy it, and has no space for the copy.
     on.lab.free(2, DATA);
     on.lab.ssh(2, &format!("perl -0777 -pi -e '{ADD_HALF_RECORD}' {DATA}/prod/member/wal/*.wal"));
     on.lab.fill(2, DATA);

@@ -56,8 +56,10 @@ pub fn vrrp_interface(config: &str) -> Option<Interface> {
 ///
 /// The holder is never preempted, so a returning node causes no failover. A node whose proxy is down cannot hold the address. When two
 /// holders meet, the one with the clients wins, because its monitor has raised its priority. The other advertises once more, so that
-/// the winner is the last to announce the address. That advertisement is lost if the loser can receive but not send. A new holder
-/// therefore repeats its announcement after one second, rather than after keepalived's default of five.
+/// the winner is the last to announce the address.
+///
+/// A new holder announces the address again after one second, instead of keepalived's default of five. If a firewall blocks the VRRP
+/// packets that the former holder sends, that node can make the last announcement before it yields, and clients would stay with it.
 ///
 /// keepalived locks its memory. On a host that runs out of memory it would otherwise stall for seconds, and announce the address again
 /// after another node has taken it.

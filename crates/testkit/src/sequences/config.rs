@@ -145,7 +145,7 @@ impl Restore {
     }
 }
 
-/// The versions that a system installs. They stay the same throughout a sequence.
+/// The versions of etcd and Kubernetes that the cluster under test runs. No step of a sequence changes them.
 #[derive(Clone, Copy, Debug)]
 pub struct Versions {
     pub etcd: &'static str,

@@ -35,7 +35,7 @@ impl Victim<'_> {
     /// Does the work that a fault needs beforehand, and that clients would notice.
     pub(super) fn prepare(&self, fault: Fault) {
         if fault == Fault::Host(Mishap::OutOfDisk) {
-            // The data grows with every cell. Once the filler is gone, etcd needs room to repair its log and to catch up.
+            // Earlier faults have added data, so a fixed size may be too small. After the fault, etcd needs room to repair its log.
             let size = format!("$(($(du -sm --apparent-size {COPY} | cut -f1) + 512))m");
             self.move_data(&format!("mount -t tmpfs -o size={size} lab {DATA}"));
         }
