@@ -15,6 +15,7 @@ use harness::lab::network::End;
 use harness::lab::program::{text, within};
 use harness::lab::stacked::Stacked;
 use harness::lab::{ECHO_PASSWORD, Lab, nodes};
+use harness::spare_disk;
 
 /// Returns true if one host can ping another.
 fn pings(lab: &Lab, from: usize, to: usize) -> bool {
@@ -314,6 +315,12 @@ fn traces(name: &str, directory: &Path) -> Vec<String> {
 fn cleans_up_at_end() {
     let Some(lab) = Lab::with_plain_hosts(2) else { return };
     let (name, directory) = (lab.name().to_owned(), lab.directory().to_owned());
+    // Hosts get a spare disk only on a nearly full machine. This one makes every machine test how it is mounted and removed.
+    let spare = directory.join("spare");
+    fs::create_dir(&spare).unwrap();
+    spare_disk::mount(&spare).unwrap();
+    assert_eq!(mounts_below(&spare).len(), 1);
+    assert!(!spare_disk::is_needed(&spare) && !spare_disk::is_needed(&lab.hosts[0].root()));
     lab.freeze(0);
     lab.isolate(1);
     assert!(8 <= traces(&name, &directory).len());

@@ -69,7 +69,7 @@ fn leaves_no_secret() {
     let mut locations = Vec::new();
     for host in &on.lab.hosts {
         // The host's changes to its image, including its journal, and its temporary file systems.
-        locations.push(on.lab.directory().join(&host.name).join("upper"));
+        locations.push(host.upper());
         let process = cgroup::processes(&format!("{}/payload", host.machine))[0];
         locations.extend(
             ["run", "tmp", "dev/shm"].map(|it| format!("/proc/{process}/root/{it}").into()),

@@ -33,6 +33,7 @@ pub mod relay;
 pub mod release;
 pub mod run;
 pub mod small_disk;
+pub mod spare_disk;
 pub mod workspace;
 
 pub use testkit::skipped;

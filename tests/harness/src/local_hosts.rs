@@ -10,14 +10,15 @@ use std::{fs, io};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::agents;
 use crate::directory::Directory;
 use crate::engine::Engine;
+use crate::{agents, spare_disk};
 
 /// A working directory with local hosts. Dropping it kills all processes of these hosts.
 pub struct LocalHosts {
     directory: Directory,
     network: u8,
+    has_spare_disk: bool,
 }
 
 impl LocalHosts {
@@ -27,7 +28,8 @@ impl LocalHosts {
         let agents = agents::agents_in(directory.path("agents"), agents::agent());
         directory.environment.push(("HA_AGENT_DIRECTORY".to_owned(), agents));
         let network = if engine == Engine::Terraform { network } else { network | 32 };
-        Self { directory, network }
+        let has_spare_disk = spare_disk::create_directory(&directory.path("hosts"));
+        Self { directory, network, has_spare_disk }
     }
 
     /// Returns the directory that acts as `/` of a host.
@@ -110,6 +112,10 @@ impl Drop for LocalHosts {
         for pid in named.chain(working_in(&hosts)).collect::<Vec<_>>() {
             // The process may have exited already.
             let _ = kill_process(pid, Signal::KILL);
+        }
+        if self.has_spare_disk {
+            // The killed processes may still use the disk, so it is only detached.
+            let _ = Command::new("umount").arg("--lazy").arg(&hosts).status();
         }
     }
 }

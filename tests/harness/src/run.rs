@@ -82,17 +82,11 @@ impl Run {
         self.flat.contains(sentence) || self.flat.contains(&capitalised)
     }
 
-    /// Returns the titles of the warnings, except for those about the way in which a test runs Terraform, and about a disk that is as
-    /// full as that of this machine.
+    /// Returns the titles of the warnings, except for those about the way in which a test runs Terraform.
     pub fn warnings(&self) -> Vec<String> {
-        let disk = rustix::fs::statvfs(std::env::temp_dir()).unwrap();
-        let is_machine_full = disk.f_bavail * 4 <= disk.f_blocks - disk.f_bfree;
         let titles = self.text.lines().filter_map(|it| it.strip_prefix("Warning: "));
-        let is_expected = |it: &&str| {
-            it.starts_with("Deprecated flag")
-                || it.starts_with("Provider development")
-                || (is_machine_full && it.ends_with("is running out of disk space"))
-        };
+        let is_expected =
+            |it: &&str| it.starts_with("Deprecated flag") || it.starts_with("Provider development");
         titles.filter(|it| !is_expected(it)).map(str::to_owned).collect()
     }
 

@@ -143,7 +143,6 @@ fn passes_module_tests_on_hosts() {
     }
     let mut module = Published::new(&on, "modules/control-plane", &on.path("programs"));
     let hosts = on.path("hosts");
-    fs::create_dir(&hosts).unwrap();
     module.variables.insert("scratch_directory", hosts.display().to_string());
     let address = on.address("a");
     let network = address.rsplit_once('.').unwrap().0;

@@ -45,7 +45,7 @@ fn leaks_no_keys() {
     assert_eq!(shown, [""; 0]);
 
     for host in 0..4 {
-        let upper = on.lab.directory().join(&on.lab.hosts[host].name).join("upper");
+        let upper = on.lab.hosts[host].upper();
         let found = holders(&upper, &secrets);
         let home = upper.join("etc/etcd-prod").display().to_string();
         assert!(found.iter().any(|it| it.ends_with("/ca/ca.key")), "{found:?}");
@@ -59,7 +59,7 @@ fn leaks_no_keys() {
 
     on.at.destroy();
     for host in 0..4 {
-        let upper = on.lab.directory().join(&on.lab.hosts[host].name).join("upper");
+        let upper = on.lab.hosts[host].upper();
         assert_eq!(holders(&upper, &secrets), [""; 0], "after the end");
     }
 }

@@ -66,9 +66,14 @@ impl Host {
         self.directory.join("root")
     }
 
+    /// Returns the upper layer of the host's overlay: the directory with its changes to the image.
+    pub fn upper(&self) -> PathBuf {
+        self.directory.join("upper")
+    }
+
     /// Returns the files and links on the host's disk that do not come from the image.
     pub fn own_files(&self) -> BTreeSet<String> {
-        let upper = self.directory.join("upper").display().to_string();
+        let upper = self.upper().display().to_string();
         let found =
             run("find", &[&upper, "(", "-type", "f", "-o", "-type", "l", ")", "-printf", "/%P\\n"]);
         found.unwrap().lines().map(str::to_owned).collect()
@@ -85,7 +90,7 @@ impl Host {
             let path = self.directory.join(layer);
             fs::create_dir_all(&path).map_err(|err| format!("{}: {err}", path.display()))?;
         }
-        let (upper, work) = (self.directory.join("upper"), self.directory.join("work"));
+        let (upper, work) = (self.upper(), self.directory.join("work"));
         let (upper, work) = (upper.display(), work.display());
         let options = format!("lowerdir={},upperdir={upper},workdir={work}", layout.layers);
         let root = self.root().display().to_string();

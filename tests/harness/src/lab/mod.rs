@@ -30,7 +30,7 @@ use rustix::process::Pid;
 use self::claim::Claim;
 use self::host::{Host, LabContext, SUITE};
 use self::program::{run, text, within};
-use crate::{paths, skipped};
+use crate::{paths, skipped, spare_disk};
 
 /// The password of `opspw`, which its sudo asks for.
 pub const PASSWORD: &str = "lab-password";
@@ -125,7 +125,8 @@ impl Lab {
         let claim = Claim::new(&image.with_file_name("lab-runs"))?;
         let lab = claim.name();
         let address = |number| claim.address(FIRST_OCTET + number);
-        let host = |number| Host::new(number, &lab, address(number), claim.directory());
+        let directory = claim.directory().join("hosts");
+        let host = |number| Host::new(number, &lab, address(number), &directory);
         let hosts: Vec<_> = (0..count).map(host).collect();
         let names: Vec<_> =
             hosts.iter().map(|it| format!("{} {}\n", it.address, it.name)).collect();
@@ -152,6 +153,8 @@ impl Lab {
         )?;
         self.layout.public_key = fs::read_to_string(self.key().with_extension("pub")).unwrap();
         network::create(&self.claim)?;
+        // `Claim::clean` unmounts a spare disk, like every mount in the lab's directory.
+        spare_disk::create_directory(&self.directory().join("hosts"));
         thread::scope(|scope| {
             let layout = &self.layout;
             let build = |host| scope.spawn(move || Host::build(host, layout));
