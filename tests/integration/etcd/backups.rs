@@ -150,9 +150,7 @@ fn destroys_without_lost_host(on: &Local) {
     on.plan_is_empty();
 
     end(on, "c");
-    fs::rename(on.root("c"), on.path("c")).unwrap();
-    // A local host whose root is not a directory is unreachable.
-    fs::write(on.root("c"), "").unwrap();
+    on.power_off("c");
     on.destroy_fails()
         .prints("these hosts are unreachable, and would continue taking snapshots: c.")
         .prints("set `lost_hosts = [\"c\"]`, apply");
@@ -168,7 +166,8 @@ fn destroys_without_lost_host(on: &Local) {
         .prints("the service etcd-backup-prod_x.service")
         .prints("snapshots in /srv/etcd stay on that machine");
     assert!(!on.root("a").join("etc/etcd-backup/prod_x.json").exists());
-    assert!(on.path("c").join("etc/etcd-backup/prod_x.json").exists());
+    on.power_on("c");
+    assert!(on.root("c").join("etc/etcd-backup/prod_x.json").exists());
 }
 
 fn one_host_takes_each_slot_and_another_when_it_is_down(on: &Local) {

@@ -87,10 +87,7 @@ fn leaves_lost_hosts_behind(on: &Local) {
     on.apply_until_clean();
     for node in ABC {
         end(on, node);
-        let root = on.root(node);
-        fs::rename(&root, on.path(node)).unwrap();
-        // A local host whose root is not a directory is unreachable.
-        fs::write(&root, "").unwrap();
+        on.power_off(node);
     }
 
     // Change a host's connection settings, which cannot be tested now, and attributes that are only recorded.
@@ -110,12 +107,12 @@ fn leaves_lost_hosts_behind(on: &Local) {
         .prints("the destroy must clean up a, b, but cannot connect")
         .prints("add each host that is permanently gone to `lost_hosts`");
     for node in ["a", "b"] {
-        fs::remove_file(on.root(node)).unwrap();
-        fs::rename(on.path(node), on.root(node)).unwrap();
+        on.power_on(node);
     }
     on.destroy().prints("An unreachable host of the etcd cluster was not cleaned up").prints(
         "c is unreachable, so its data and its copy of the cluster's private keys remain on that machine",
     );
     assert!(!on.root("a").join("etc/etcd-prod").exists());
-    assert!(on.path("c").join("etc/etcd-prod").exists());
+    on.power_on("c");
+    assert!(on.root("c").join("etc/etcd-prod").exists());
 }
