@@ -25,6 +25,7 @@ pub mod load;
 pub mod local_control_plane;
 pub mod local_etcd;
 pub mod local_hosts;
+pub mod mount;
 pub mod paths;
 pub mod processes;
 pub mod published;

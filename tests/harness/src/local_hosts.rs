@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::directory::Directory;
 use crate::engine::Engine;
-use crate::{agents, spare_disk};
+use crate::{agents, mount, spare_disk};
 
 /// A working directory with local hosts. Dropping it kills all processes of these hosts.
 pub struct LocalHosts {
@@ -114,8 +114,7 @@ impl Drop for LocalHosts {
             let _ = kill_process(pid, Signal::KILL);
         }
         if self.has_spare_disk {
-            // The killed processes may still use the disk, so it is only detached.
-            let _ = Command::new("umount").arg("--lazy").arg(&hosts).status();
+            mount::detach(&self.path("hosts"));
         }
     }
 }

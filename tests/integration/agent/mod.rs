@@ -1,6 +1,7 @@
 //! Tests of the agent as a child process, called over gRPC as by the provider.
 
 mod artifacts;
+mod mounts;
 mod server;
 
 use std::fs;

@@ -5,7 +5,8 @@ use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 
 use rustix::fs::{
-    AtFlags, Dir, Mode, OFlags, StatxAttributes, StatxFlags, fstat, openat, statat, statx,
+    AtFlags, Dir, FileType, Mode, OFlags, Stat, StatxAttributes, StatxFlags, fstat, openat, statat,
+    statx,
 };
 use rustix::io::Errno;
 use rustix::path::Arg;
@@ -25,7 +26,11 @@ pub(crate) fn is_mount_point(handle: &PathHandle) -> Result<bool, AgentError> {
     is_mounted(handle.parent(), handle.name()).map_err(handle.failed("inspect"))
 }
 
-fn is_mounted(parent: BorrowedFd<'_>, name: impl Arg + Copy) -> rustix::io::Result<bool> {
+/// Returns true if a file system is mounted at the entry `name`. A bind mount within one file system is only found since Linux 5.8.
+pub(super) fn is_mounted(
+    parent: BorrowedFd<'_>,
+    name: impl Arg + Copy,
+) -> rustix::io::Result<bool> {
     let here = AtFlags::SYMLINK_NOFOLLOW;
     match statx(parent, name, here, StatxFlags::empty()) {
         Ok(it) if it.stx_attributes_mask.contains(StatxAttributes::MOUNT_ROOT) => {
@@ -36,7 +41,13 @@ fn is_mounted(parent: BorrowedFd<'_>, name: impl Arg + Copy) -> rustix::io::Resu
         Ok(_) | Err(Errno::NOSYS) => {}
         Err(error) => return Err(error),
     }
-    Ok(statat(parent, name, here)?.st_dev != fstat(parent)?.st_dev)
+    Ok(is_directory_of_other_device(&statat(parent, name, here)?, fstat(parent)?.st_dev))
+}
+
+/// Returns true for a directory that is not on `device`. The device number of a file says nothing about mounts: in an overlay of two
+/// file systems, files have other device numbers than their directories.
+pub(super) fn is_directory_of_other_device(stat: &Stat, device: u64) -> bool {
+    FileType::from_raw_mode(stat.st_mode) == FileType::Directory && stat.st_dev != device
 }
 
 /// Returns a path on the same file system as `path`, named like `path` with the suffix `end`. It is next to `path`, or inside `path` if

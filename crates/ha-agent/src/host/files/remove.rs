@@ -54,8 +54,8 @@ fn empty(handle: &PathHandle, device: u64) -> rustix::io::Result<bool> {
     Ok(!content.is_empty())
 }
 
-/// Removes `name` recursively. Fails with `EXDEV` at an entry that is not on `device`. Never follows a symlink, because each level is
-/// opened as a directory relative to its parent.
+/// Removes `name` recursively. Fails with `EXDEV` at a mount point, and at a directory that is not on `device`, such as a Btrfs
+/// subvolume. Never follows a symlink, because each level is opened as a directory relative to its parent.
 pub(crate) fn remove_tree(
     parent: BorrowedFd<'_>,
     name: impl Arg + Copy,
@@ -65,7 +65,7 @@ pub(crate) fn remove_tree(
         Err(Errno::NOENT) => return Ok(()),
         stat => stat?,
     };
-    if stat.st_dev != device {
+    if mount::is_mounted(parent, name)? || mount::is_directory_of_other_device(&stat, device) {
         return Err(Errno::XDEV);
     }
     if is_directory(stat.st_mode) {
