@@ -18,13 +18,15 @@ fn keeps_virtual_ip_from_removed_node() {
     on.lab.cut_power(0);
     on.spec(&NODES[1..], &[0], r#"lost_hosts = ["a"]"#);
     on.at.apply();
-    let (holder, _) = on.settled_on(&[1, 2]);
+    on.settled_on(&[1, 2]);
 
     on.lab.start(0);
     until("keepalived runs there", || (on.pid(0, "keepalived-api") != "0").then_some(()));
     // The node takes the address before it has any evidence.
     sleep(Duration::from_secs(3));
-    assert_eq!(on.settled_on(&[0, 1, 2]).0, holder);
+    // Either remaining node may get the address. keepalived postpones the holder's next advertisement whenever a packet arrives, even
+    // one that it discards. So the packets of the removed node can silence the holder, and the standby then takes over.
+    assert_ne!(on.settled_on(&[0, 1, 2]).0, 0);
     on.at.status().succeeds();
 
     // Without its monitor, the node is like one of an earlier provider version.
