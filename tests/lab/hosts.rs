@@ -171,7 +171,8 @@ fn partitions_groups() {
     assert!(pings(&lab, 1, 2));
     assert!((0..3).all(|it| lab.is_reachable(it)));
     lab.heal();
-    assert!(pings(&lab, 0, 1));
+    // The ARP lookup of the first ping lasts three seconds. A ping in its last second waits for that lookup, and fails with it.
+    assert!(within(Duration::from_secs(5), || pings(&lab, 0, 1)));
 }
 
 /// Returns the number of echo requests that the host has received since it booted.
