@@ -316,7 +316,7 @@ fn traces(name: &str, directory: &Path) -> Vec<String> {
 fn cleans_up_at_end() {
     let Some(lab) = Lab::with_plain_hosts(2) else { return };
     let (name, directory) = (lab.name().to_owned(), lab.directory().to_owned());
-    // Hosts get a spare disk only on a nearly full machine. This one makes every machine test how it is mounted and removed.
+    // Hosts get a spare disk only on a nearly full machine. Mount one here, so that its setup and cleanup are tested everywhere.
     let spare = directory.join("spare");
     fs::create_dir(&spare).unwrap();
     spare_disk::mount(&spare).unwrap();

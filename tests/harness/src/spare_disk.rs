@@ -1,8 +1,9 @@
-//! A separate file system for the hosts of a test, on a machine whose disk is nearly full.
+//! A spare disk: an empty file system on a loop device, used when the disk of the machine that runs the tests is nearly full.
 //!
-//! Hosts keep their files on the disk of this machine, and the provider reports an etcd cluster as degraded once its disk is 80 % full.
-//! Tests that expect a healthy cluster would then fail. Other machines keep using their own disk, so that a loop device does not
-//! change the durations that benchmarks measure.
+//! The hosts of a test are directories or containers, so they normally share that machine's disk. The provider reports etcd as degraded
+//! once its disk is 80 % full, which would fail every test that expects a healthy cluster.
+//!
+//! A spare disk is only mounted when it is needed, because a loop device could distort the results of benchmarks.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -15,7 +16,7 @@ const FULL_PERCENT: u64 = 70;
 /// The size of a spare disk. Its file is sparse, so it only takes the space that the hosts write.
 const SIZE: u64 = 64 << 30;
 
-/// Returns true if the file system that holds `path` is too full for hosts.
+/// Returns true if the file system that holds `path` is so full that hosts need a spare disk.
 pub fn is_needed(path: &Path) -> bool {
     let disk = rustix::fs::statvfs(path).unwrap();
     let used = disk.f_blocks - disk.f_bfree;
@@ -27,7 +28,7 @@ pub fn mount(at: &Path) -> Result<(), String> {
     let image = at.with_extension("img");
     File::create(&image).unwrap().set_len(SIZE).unwrap();
     let (file, point) = (image.to_str().unwrap(), at.to_str().unwrap());
-    // These options keep ext4 from filling its inode tables and its journal with zeros, which would take over 1 GiB.
+    // These options keep ext4 from filling its inode tables and its journal with zeros, so that the file stays sparse.
     let mounted = run("mkfs.ext4", &["-q", "-E", "lazy_itable_init,lazy_journal_init", file])
         .and_then(|_| run("mount", &["-o", "loop,noinit_itable", file, point]));
     // The loop device keeps the file open.

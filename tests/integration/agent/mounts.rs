@@ -1,4 +1,4 @@
-//! Removal of directory trees on hosts with overlays and mounts.
+//! Tests of how the agent removes a directory that is on an overlay file system, or that contains a mount point.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -17,7 +17,7 @@ async fn remove_tree(root: &Path) -> Result<(), tonic::Status> {
     agent.client.remove(request).await.map(drop)
 }
 
-/// Hosts that boot from a live image or from the network have such a root file system.
+/// A host that boots from a live image or from the network has an overlay as its root, with the layers on different file systems.
 #[tokio::test]
 async fn removes_tree_on_overlay_of_two_file_systems() {
     let directory = root();

@@ -10,7 +10,6 @@ use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use crate::etcd::repairs::end;
 use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![
@@ -149,7 +148,6 @@ fn destroys_without_lost_host(on: &Local) {
     fs::write(on.path("terraform.tfstate"), state.to_string()).unwrap();
     on.plan_is_empty();
 
-    end(on, "c");
     on.power_off("c");
     on.destroy_fails()
         .prints("these hosts are unreachable, and would continue taking snapshots: c.")

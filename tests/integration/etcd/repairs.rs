@@ -86,7 +86,6 @@ fn leaves_lost_hosts_behind(on: &Local) {
     on.spec(&ABC, "");
     on.apply_until_clean();
     for node in ABC {
-        end(on, node);
         on.power_off(node);
     }
 

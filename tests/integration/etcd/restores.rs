@@ -9,6 +9,7 @@ use harness::processes::{Daemon, Running, children, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use crate::etcd::repairs::end;
 use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![
@@ -51,16 +52,6 @@ fn revision(on: &Local, node: &str) -> u64 {
 fn cluster_id(on: &Local) -> String {
     let stored = on.stored_of("ha_etcd_cluster", "this").unwrap();
     stored["attributes"]["cluster_id"].as_str().unwrap().to_owned()
-}
-
-/// Kills the agent and etcd on a host, as a power failure would.
-fn end(on: &Local, node: &str) {
-    for program in ["ha-agent", "etcd"] {
-        for pid in on.processes(node, program) {
-            // The process may have exited with its supervisor.
-            let _ = kill_process(pid, Signal::KILL);
-        }
-    }
 }
 
 pub(crate) fn wipe(on: &Local, node: &str) {

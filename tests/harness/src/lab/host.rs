@@ -92,8 +92,8 @@ impl Host {
         }
         let (upper, work) = (self.upper(), self.directory.join("work"));
         let (upper, work) = (upper.display(), work.display());
-        // `xino` gives all files one device number, even if the upper layer is on a spare disk. Released agents need that, because they
-        // take a file with another number for a mount point.
+        // `xino` gives all files one device number, even if the upper layer is on a spare disk. The agents of earlier releases need
+        // that, because they mistake a file with a different device number for a mount point.
         let options = format!("lowerdir={},upperdir={upper},workdir={work},xino=on", layout.layers);
         let root = self.root().display().to_string();
         run("mount", &["-t", "overlay", "overlay", "-o", &options, &root])?;

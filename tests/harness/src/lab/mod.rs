@@ -126,6 +126,8 @@ impl Lab {
         let lab = claim.name();
         let address = |number| claim.address(FIRST_OCTET + number);
         let directory = claim.directory().join("hosts");
+        // `Claim::clean` unmounts a spare disk, like every mount in the lab's directory.
+        spare_disk::create_directory(&directory);
         let host = |number| Host::new(number, &lab, address(number), &directory);
         let hosts: Vec<_> = (0..count).map(host).collect();
         let names: Vec<_> =
@@ -153,8 +155,6 @@ impl Lab {
         )?;
         self.layout.public_key = fs::read_to_string(self.key().with_extension("pub")).unwrap();
         network::create(&self.claim)?;
-        // `Claim::clean` unmounts a spare disk, like every mount in the lab's directory.
-        spare_disk::create_directory(&self.directory().join("hosts"));
         thread::scope(|scope| {
             let layout = &self.layout;
             let build = |host| scope.spawn(move || Host::build(host, layout));
