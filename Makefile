@@ -1,7 +1,7 @@
 # Entry points for development. The logic is in scripts/, where each script can be read and run on its own.
 SHELL := bash
 .DEFAULT_GOAL := help
-.PHONY: help install test check lab soak demo undemo demo-plugin docs fuzz bench dist clean
+.PHONY: help install test ci check lab soak demo undemo demo-plugin docs fuzz bench dist clean
 
 help:
 	@sed -n 's/^## //p' Makefile
@@ -11,9 +11,16 @@ help:
 install:
 	@scripts/install
 
-## make test         Run all checks required before a merge; installs the tools that they need
+## make test         Run the lints, the unit tests, each main resource with its real server, and the demo
+##                     KUBERNETES=newest     use the newest Kubernetes, even if it has to be compiled
 test:
-	@scripts/stages setup fmt shell deny advisories build parts agents release tfplugindocs doctest go-plugin providers demo nextest lab
+	@scripts/stages setup fmt shell deny build doctest tests demo
+	@echo 'make ci adds: simulations and fault injection, more scenarios and OpenTofu, the Go suites, the advisories,'
+	@echo 'the static agent, and the lab with the story, which begins with the last release. It needs root.'
+
+## make ci           Run make test, and then all other checks of a merge (needs root)
+ci: test
+	@scripts/stages setup-all advisories build-all parts agents release tfplugindocs go-plugin providers supplies ci-tests lab
 
 ## make check        Run the quick checks: formatting, lints and unit tests
 check:
@@ -21,16 +28,16 @@ check:
 
 ## make lab          Run the tests on systemd-nspawn hosts on this machine (needs root)
 lab:
-	@scripts/stages setup build agents release lab
+	@scripts/stages setup-all build agents release lab
 
 ## make soak         Run the long tests, such as killing the provider after every step (needs root)
 ##                     PART=lab-etcd         run one part of .config/soak-parts.txt; all of them take many hours
 ##                     SLICE=HEAD            run the 15 minutes of it that CI runs for a commit
 soak:
 ifdef SLICE
-	@scripts/stages setup build agents && scripts/soak-slice '$(SLICE)'
+	@scripts/stages setup-all build agents && scripts/soak-slice '$(SLICE)'
 else
-	@parts=$$(scripts/soak parts $(PART)) && scripts/stages setup build agents $$(printf 'soak-%s ' $$parts)
+	@parts=$$(scripts/soak parts $(PART)) && scripts/stages setup-all build agents $$(printf 'soak-%s ' $$parts)
 endif
 
 ## make demo         Create, break, repair, restore and destroy a control plane on this machine

@@ -1,24 +1,8 @@
 //! Benchmark of what Kubernetes clients see while an etcd member or a host fails. Writes its tables into docs/benchmarks.md.
 //!
-//! `cargo bench --bench availability` starts the hosts (`harness::lab`), for which it needs root. `AVAILABILITY_PARTS` selects some of
+//! `scripts/bench availability` starts the hosts (`harness::lab`), for which it needs root. `AVAILABILITY_PARTS` selects some of
 //! `stacked`, `nodes`, `work`, `external`, `kubeadm` and `matrix`, separated by commas.
-#![cfg(target_os = "linux")]
-#![allow(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    dead_code,
-    reason = "a program of its own, which uses a part of what benchmarks share"
-)]
 
-mod comparison;
-mod floor;
-mod guide;
-mod report;
-
-use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
@@ -26,16 +10,16 @@ use harness::engine::Engine;
 use harness::lab::Lab;
 use harness::lab::availability::{Fault, Outcome, Role, Topology, Trial};
 use harness::lab::clients::Lap;
-use harness::lab::cluster::VERSION as ETCD;
-use harness::lab::control_plane::VERSION;
 use harness::lab::kubeadm::Kubeadm;
 use harness::lab::matrix::{self, Proxy};
 use harness::lab::nodes::pool;
 use harness::lab::stacked::Stacked;
+use harness::versions::{ETCD, KUBERNETES};
 use serde_json::json;
 
-use self::floor::machine;
-use self::report::{Result, outcome, report_part};
+use crate::floor::machine;
+use crate::guide;
+use crate::report::{Result, report_part};
 
 /// A part of the benchmark, which returns the rows of its table.
 type Part = fn() -> Option<Vec<String>>;
@@ -75,11 +59,7 @@ const SATURATION: Duration = Duration::from_mins(10);
 /// The arguments of the module for a lease of 6 s.
 const SHORT_LEASE: &str = r#"{ extra_args = ["--leader-elect-lease-duration=6s", "--leader-elect-renew-deadline=4s", "--leader-elect-retry-period=1s"] }"#;
 
-fn main() -> ExitCode {
-    outcome(measure())
-}
-
-fn measure() -> Result<()> {
+pub(crate) fn main() -> Result<()> {
     let chosen = std::env::var("AVAILABILITY_PARTS").ok();
     for (name, head, part) in PARTS {
         if chosen.as_ref().is_some_and(|it| !it.split(',').any(|it| it == name)) {
@@ -87,7 +67,7 @@ fn measure() -> Result<()> {
         }
         let rows = part().ok_or("there are no hosts to measure with")?.join("\n");
         let text = format!(
-            "{}, etcd {ETCD}, Kubernetes {VERSION}; one run of each.\n\n{head}\n{rows}\n",
+            "{}, etcd {ETCD}, Kubernetes {KUBERNETES}; one run of each.\n\n{head}\n{rows}\n",
             machine()?
         );
         eprintln!("{text}");

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use formats::backup::{Manifest, object, stamp};
 use harness::engine::Engine;
+use harness::gateway::{ACCESS, Gateway, SECRET};
 use harness::local_etcd::Local;
 use harness::local_hosts::processes_of;
 use harness::processes::{stdout_of, until};
@@ -17,7 +18,6 @@ use terraform_provider_ha::engine::Fleet;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
-use crate::gateway::{ACCESS, Gateway, SECRET};
 use crate::report::{Result, memory};
 use crate::writer::fill_mib;
 

@@ -1,37 +1,18 @@
 //! Benchmark of the agent's time and peak memory for snapshots, restore drills and retention, as the data and the number of stored
 //! snapshots grow. Writes its table into docs/benchmarks.md.
 //!
-//! `cargo bench --bench backups` needs a real engine (TERRAFORM, or `terraform`), `age-keygen`, and etcd and versitygw by
-//! `scripts/lab/binaries`. `BACKUPS_MIB` lists the sizes of the data, and `BACKUPS_STORED` the numbers of stored snapshots, each
+//! `scripts/bench backups` needs a real engine (TERRAFORM, or `terraform`), `age-keygen`, and etcd and versitygw by
+//! `scripts/tools/fetch`. `BACKUPS_MIB` lists the sizes of the data, and `BACKUPS_STORED` the numbers of stored snapshots, each
 //! separated by commas. The temporary directory needs room for six times the largest size.
-#![cfg(target_os = "linux")]
-#![allow(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    dead_code,
-    reason = "a program of its own, which uses a part of what benchmarks share"
-)]
-
-mod backup_host;
-mod comparison;
-mod floor;
-#[path = "../tests/integration/etcd/gateway.rs"]
-mod gateway;
-mod report;
-mod writer;
 
 use std::fmt::Write as _;
-use std::process::ExitCode;
 
-use harness::local_etcd::VERSION;
+use harness::versions::ETCD;
 
-use self::backup_host::{BackupHost, Cost, ENCRYPTED, PLAIN};
-use self::comparison::{load, numbers};
-use self::floor::machine;
-use self::report::{Result, outcome, report};
+use crate::backup_host::{BackupHost, Cost, ENCRYPTED, PLAIN};
+use crate::comparison::{load, numbers};
+use crate::floor::machine;
+use crate::report::{Result, report};
 
 /// The cost of one operation at one size, which is in MiB of data or in stored snapshots.
 struct Sample {
@@ -40,11 +21,7 @@ struct Sample {
     cost: Cost,
 }
 
-fn main() -> ExitCode {
-    outcome(measure())
-}
-
-fn measure() -> Result<()> {
+pub(crate) fn main() -> Result<()> {
     let load = load()?;
     let sizes = numbers("BACKUPS_MIB", "64,256")?;
     let mut host = BackupHost::new(sizes.last().copied().unwrap_or_default())?;
@@ -60,7 +37,7 @@ fn measure() -> Result<()> {
     }
     host.release();
     let text = format!(
-        "{}, etcd {VERSION}, load average {load} before it began; one run of each.\n\n{}\n{}",
+        "{}, etcd {ETCD}, load average {load} before it began; one run of each.\n\n{}\n{}",
         machine()?,
         table("MiB", &by_size)?,
         table("stored snapshots", &by_count)?

@@ -1,39 +1,24 @@
 //! Benchmark of writing clients while three members on local hosts defragment themselves on a schedule. Writes its table into
 //! docs/benchmarks.md.
 //!
-//! `cargo bench --bench defragmentation` needs a real engine (TERRAFORM, or `terraform`), and etcd by `scripts/lab/binaries`.
+//! `scripts/bench defragmentation` needs a real engine (TERRAFORM, or `terraform`), and etcd by `scripts/tools/fetch`.
 //! `DEFRAGMENTATION_MIB` lists the sizes of the live data, separated by commas.
-#![cfg(target_os = "linux")]
-#![allow(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    dead_code,
-    reason = "a program of its own, which uses a part of what benchmarks share"
-)]
-
-mod comparison;
-mod floor;
-mod report;
-mod writer;
 
 use std::fmt::Write as _;
 use std::fs;
 use std::net::IpAddr;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use harness::engine::Engine;
-use harness::local_etcd::{Local, VERSION};
+use harness::local_etcd::Local;
 use harness::processes::until_within;
+use harness::versions::ETCD;
 use serde_json::Value;
 
-use self::comparison::{load, numbers};
-use self::floor::machine;
-use self::report::{Result, outcome, report};
-use self::writer::{Writers, fill_mib};
+use crate::comparison::{load, numbers};
+use crate::floor::machine;
+use crate::report::{Result, report};
+use crate::writer::{Writers, fill_mib};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 /// Timeout of a write for the clients that stay with their member. It equals the request timeout of kube-apiserver.
@@ -41,13 +26,9 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum time until all members are defragmented.
 const LIMIT: Duration = Duration::from_mins(15);
 
-fn main() -> ExitCode {
-    outcome(measure())
-}
-
-fn measure() -> Result<()> {
+pub(crate) fn main() -> Result<()> {
     let mut table = format!(
-        "{}, etcd {VERSION}, load average {} before it began; one run for each size.\n\n\
+        "{}, etcd {ETCD}, load average {} before it began; one run for each size.\n\n\
          | live data | file before, after | writes | failed | longest wait | with failover |\n\
          | ---: | ---: | ---: | ---: | ---: | ---: |\n",
         machine()?,

@@ -1,54 +1,29 @@
 //! Benchmark of plans and applies as clusters grow, next to the hosts and at a distance. Writes its table into docs/benchmarks.md, and
 //! the log of each apply into `target/bench/growth`.
 //!
-//! `cargo bench --bench growth` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the directory with
+//! `scripts/bench growth` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the directory with
 //! the agents that `scripts/build/agents` builds.
-#![cfg(target_os = "linux")]
-#![allow(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    dead_code,
-    reason = "a program of its own, which uses a part of what benchmarks share"
-)]
 
-mod comparison;
-mod floor;
-mod relay;
-mod report;
-
-use std::env;
 use std::fmt::Write as _;
-use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use harness::engine::Engine;
-use harness::lab::cluster::VERSION as ETCD;
-use harness::lab::control_plane::VERSION;
 use harness::lab::stacked::Stacked;
+use harness::versions::{ETCD, KUBERNETES};
 
-use self::comparison::load;
-use self::floor::{logs, machine};
-use self::report::{Result, median, outcome, report};
+use crate::comparison::load;
+use crate::floor::{logs, machine};
+use crate::relay;
+use crate::report::{Result, median, report};
 
 /// The round-trip time between the provider and distant hosts.
-const ROUND_TRIP: Duration = Duration::from_millis(100);
+pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(100);
 /// Number of plans that are measured.
 const PLANS: usize = 3;
 
-fn main() -> ExitCode {
-    let arguments: Vec<_> = env::args().skip(1).collect();
-    outcome(match arguments.as_slice() {
-        [mode, address] if mode == relay::MODE => relay::serve(address, ROUND_TRIP),
-        _ => measure(),
-    })
-}
-
-fn measure() -> Result<()> {
+pub(crate) fn main() -> Result<()> {
     let mut table = format!(
-        "{}, etcd {ETCD}, Kubernetes {VERSION}, load average {} before it began; one apply, and the median of {PLANS} plans.\n\n\
+        "{}, etcd {ETCD}, Kubernetes {KUBERNETES}, load average {} before it began; one apply, and the median of {PLANS} plans.\n\n\
          | | apply | plan | apply, {far} ms | plan, {far} ms |\n| --- | ---: | ---: | ---: | ---: |\n",
         machine()?,
         load()?,

@@ -1,40 +1,24 @@
 //! Benchmark of a creation and a repair next to kubeadm, and of the migration from kubeadm. Writes its table into docs/benchmarks.md.
 //!
-//! `cargo bench --bench kubeadm` starts the hosts (`harness::lab`), for which it needs root.
-#![cfg(target_os = "linux")]
-#![allow(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    dead_code,
-    reason = "a program of its own, which uses a part of what benchmarks share"
-)]
-
-mod comparison;
-mod floor;
-mod report;
+//! `scripts/bench kubeadm` starts the hosts (`harness::lab`), for which it needs root.
 
 use std::net::{SocketAddr, TcpStream};
-use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use harness::engine::Engine;
 use harness::lab::Lab;
-use harness::lab::cluster::VERSION as ETCD;
-use harness::lab::control_plane::VERSION;
 use harness::lab::endpoint::EndpointEnv;
 use harness::lab::kubeadm::Kubeadm;
 use harness::lab::migration::Operator;
 use harness::lab::stacked::Stacked;
 use harness::processes::until;
+use harness::versions::{ETCD, KUBERNETES};
 use serde_json::json;
 
-use self::comparison::{Row, load, table};
-use self::floor::machine;
-use self::report::{Result, outcome, report};
+use crate::comparison::{Row, load, table};
+use crate::floor::machine;
+use crate::report::{Result, report};
 
 const THREE: [usize; 3] = [0, 1, 2];
 /// The host that loses its power.
@@ -45,11 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time after which the benchmark stops waiting for the virtual IP.
 const CUTOVER_LIMIT: Duration = Duration::from_mins(10);
 
-fn main() -> ExitCode {
-    outcome(compare())
-}
-
-fn compare() -> Result<()> {
+pub(crate) fn main() -> Result<()> {
     let load = load()?;
     let lab = |hosts| Lab::with_nodes(hosts).ok_or("there are no hosts to measure with");
     let [create, replace] = by_provider(&Stacked::on(lab(4)?, Engine::Terraform));
@@ -71,7 +51,7 @@ fn compare() -> Result<()> {
         row("the same, to the end of the apply", &[whole], &[]),
     ];
     let text = format!(
-        "{}, etcd {ETCD}, Kubernetes {VERSION}, load average {load} before it began; one run of each.\n\n{}",
+        "{}, etcd {ETCD}, Kubernetes {KUBERNETES}, load average {load} before it began; one run of each.\n\n{}",
         machine()?,
         table("kubeadm", &rows)?
     );

@@ -1,44 +1,25 @@
 //! Benchmark of operations on gigabytes of data, with the default timeouts. Writes its tables into docs/benchmarks.md, and the log of each
 //! command into `target/bench/large`.
 //!
-//! `cargo bench --bench large` needs a real engine (TERRAFORM, or `terraform`), and etcd, Kubernetes and versitygw by
-//! `scripts/lab/binaries`. `LARGE_OBJECTS_MIB` and `LARGE_VALUES_MIB` set the sizes of its two parts, and 0 skips a part. The temporary
+//! `scripts/bench large` needs a real engine (TERRAFORM, or `terraform`), and etcd, Kubernetes and versitygw by
+//! `scripts/tools/fetch`. `LARGE_OBJECTS_MIB` and `LARGE_VALUES_MIB` set the sizes of its two parts, and 0 skips a part. The temporary
 //! directory needs room for twelve times the first size, and for four and a half times the second.
-#![cfg(target_os = "linux")]
-#![allow(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    dead_code,
-    reason = "a program of its own, which uses a part of what benchmarks share"
-)]
 
-mod comparison;
-mod floor;
-#[path = "../tests/integration/etcd/gateway.rs"]
-mod gateway;
-mod large_cluster;
-mod report;
-mod stack;
-mod writer;
-
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use clients::http::{self, Proxy, Route};
 use futures_util::future::try_join_all;
-use harness::local_control_plane::{ETCD, VERSION};
 use harness::processes::{until, until_within};
+use harness::versions::{ETCD, KUBERNETES};
 use serde_json::{Value, json};
 
-use self::comparison::{load, numbers};
-use self::floor::machine;
-use self::large_cluster::LargeCluster;
-use self::report::{Result, outcome, report_part};
-use self::stack::keys;
-use self::writer::fill_mib;
+use crate::comparison::{load, numbers};
+use crate::floor::machine;
+use crate::large_cluster::LargeCluster;
+use crate::report::{self, Result, report_part};
+use crate::stack::{self, keys};
+use crate::writer::fill_mib;
 
 /// The size of the data in a ConfigMap or a Secret.
 const OBJECT_KIB: u32 = 32;
@@ -49,11 +30,7 @@ const CREATORS: u32 = 16;
 /// The amount of values after which the size of the database file is checked.
 const ROUND_MIB: u32 = 64;
 
-fn main() -> ExitCode {
-    outcome(measure())
-}
-
-fn measure() -> Result<()> {
+pub(crate) fn main() -> Result<()> {
     type Part = fn(u32) -> Result<String>;
     let parts: [(_, _, _, Part); 2] = [
         ("large-objects", "LARGE_OBJECTS_MIB", "2048", with_objects),
@@ -62,7 +39,7 @@ fn measure() -> Result<()> {
     for (part, variable, default, run) in parts {
         let Some(mib @ 1..) = numbers(variable, default)?.pop() else { continue };
         let text = format!(
-            "{}, etcd {ETCD}, Kubernetes {VERSION}, load average {} before it began; {mib} MiB, one run of each.\n\n{}",
+            "{}, etcd {ETCD}, Kubernetes {KUBERNETES}, load average {} before it began; {mib} MiB, one run of each.\n\n{}",
             machine()?,
             load()?,
             run(mib)?

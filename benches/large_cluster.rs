@@ -5,11 +5,12 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use harness::local_control_plane::{ControlPlaneEnv, PORT, VERSION};
+use harness::gateway::{ACCESS, Gateway, SECRET};
+use harness::local_control_plane::{ControlPlaneEnv, PORT};
+use harness::versions::KUBERNETES;
 use serde_json::Value;
 
 use crate::floor::logs;
-use crate::gateway::{ACCESS, Gateway, SECRET};
 use crate::report::{Result, memory};
 use crate::stack::{etcd, etcdctl, new_environment};
 
@@ -77,7 +78,7 @@ impl LargeCluster {
         });
         let control_plane = self.encryption_key.map(|key| {
             format!(
-                "resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  endpoint = \"{}:{PORT}\"\n  \
+                "resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{KUBERNETES}\"\n  endpoint = \"{}:{PORT}\"\n  \
                  etcd = ha_etcd_cluster.this.access\n  rotations = {{ encryption_key = {key} }}\n  nodes = {{\n{}  }}\n}}\n\
                  resource \"ha_kubeconfig_file\" \"admin\" {{\n  control_plane = ha_control_plane.this.access\n  path = \"{}\"\n}}\n",
                 on.address("a"),

@@ -1,41 +1,25 @@
 //! Benchmark of the operations on a stacked control plane. Writes its tables into docs/benchmarks.md, and
 //! the log of each apply into `target/bench/operations`.
 //!
-//! `cargo bench --bench operations` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the directory
+//! `scripts/bench operations` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the directory
 //! with the agents that `scripts/build/agents` builds. `OPERATIONS_RELEASE=COMMIT` measures a released commit instead, and leaves the
 //! page as it is.
-#![cfg(target_os = "linux")]
-#![allow(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    dead_code,
-    reason = "a program of its own, which uses a part of what benchmarks share"
-)]
-
-mod comparison;
-mod floor;
-mod report;
 
 use std::env;
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::time::Instant;
 
 use harness::engine::Engine;
-use harness::lab::cluster::VERSION as ETCD;
-use harness::lab::control_plane::VERSION;
 use harness::lab::redundancy::Redundancy;
 use harness::lab::stacked::{BACKUP, RESTORE, Stacked};
 use harness::load::{Lap, Load};
 use harness::release::Release;
+use harness::versions::{ETCD, KUBERNETES};
 
-use self::comparison::{figures, load};
-use self::floor::{logs, machine};
-use self::report::{Result, median, outcome, report, report_part};
+use crate::comparison::{figures, load};
+use crate::floor::{logs, machine};
+use crate::report::{Result, median, report, report_part};
 
 /// Number of plans that are measured.
 const PLANS: usize = 7;
@@ -70,18 +54,18 @@ struct Side {
     measured: Vec<Measured>,
 }
 
-fn main() -> ExitCode {
-    outcome(match env::var("OPERATIONS_RELEASE") {
+pub(crate) fn main() -> Result<()> {
+    match env::var("OPERATIONS_RELEASE") {
         Ok(commit) => measure("released", Some(&commit)).map(drop),
         Err(_) => publish(),
-    })
+    }
 }
 
 fn publish() -> Result<()> {
     let load = load()?;
     let measured = measure("current", None)?;
     let mut durations = format!(
-        "{}, etcd {ETCD}, Kubernetes {VERSION}, load average {load} before it began; one apply of each operation, and the median of \
+        "{}, etcd {ETCD}, Kubernetes {KUBERNETES}, load average {load} before it began; one apply of each operation, and the median of \
          {PLANS} plans with their range.\n\n| | time |\n| --- | ---: |\n",
         machine()?
     );

@@ -10,15 +10,15 @@ pub(crate) type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
 /// The page with the results, relative to the root of the repository.
 const REPORT: &str = "docs/benchmarks.md";
 
-/// Replaces the table that an earlier run of this binary wrote, and nothing else.
+/// Replaces the table that an earlier run of this benchmark wrote, and nothing else.
 pub(crate) fn report(program: &str, table: &str) -> Result<()> {
     report_part(program, program, table)
 }
 
-/// Like [`report`], for a binary that writes to several sections of the page. `part` is the name in the markers.
+/// Like [`report`], for a benchmark that writes to several sections of the page. `part` is the name in the markers.
 pub(crate) fn report_part(program: &str, part: &str, table: &str) -> Result<()> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(REPORT);
-    let begin = format!("<!-- {part}: written by `cargo bench --bench {program}` -->");
+    let begin = format!("<!-- {part}: written by `scripts/bench {program}` -->");
     let old = fs::read_to_string(&path)?;
     let end = format!("<!-- {part}: end -->");
     let (Some(begins), Some(ends)) = (old.find(&begin), old.find(&end)) else {

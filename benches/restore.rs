@@ -1,43 +1,26 @@
 //! Benchmark of etcd snapshots against `etcdctl`, and of restores against a script. Writes its table into docs/benchmarks.md.
 //!
-//! `cargo bench --bench restore` needs a real engine (TERRAFORM, or `terraform`), `openssl`, `curl`, `zstd`, and etcd and
-//! Kubernetes by `scripts/lab/binaries`. It takes several gigabytes of the directory for temporary files.
-#![cfg(target_os = "linux")]
-#![allow(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    dead_code,
-    reason = "a program of its own, which uses a part of what benchmarks share"
-)]
-
-mod comparison;
-mod floor;
-mod report;
-mod snapshots;
-mod stack;
-mod writer;
+//! `scripts/bench restore` needs a real engine (TERRAFORM, or `terraform`), `openssl`, `curl`, `zstd`, and etcd and
+//! Kubernetes by `scripts/tools/fetch`. It takes several gigabytes of the directory for temporary files.
 
 use std::cell::Cell;
 use std::fs;
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use harness::local_control_plane::{ControlPlaneEnv, ETCD, NODES, VERSION};
+use harness::local_control_plane::{ControlPlaneEnv, NODES};
+use harness::versions::{ETCD, KUBERNETES};
 use serde_json::Value;
 
-use self::comparison::{Row, alternate, load, table, timed};
-use self::floor::{apply_of_nothing, less, logs, machine};
-use self::report::{Result, outcome, report};
-use self::snapshots::SNAPSHOTS;
-use self::stack::{
+use crate::comparison::{self, Row, alternate, load, table, timed};
+use crate::floor::{apply_of_nothing, less, logs, machine};
+use crate::report::{Result, report};
+use crate::snapshots::{self, SNAPSHOTS};
+use crate::stack::{
     Hand, backup, control_plane, etcd, etcdctl, is_ready, keys, new_environment, write,
 };
-use self::writer::fill;
+use crate::writer::fill;
 
 /// Number of restores without API servers, and again with them.
 const RESTORES: usize = 3;
@@ -45,16 +28,12 @@ const RESTORED: u64 = 128 << 20;
 /// Interval between two checks of the API servers.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-fn main() -> ExitCode {
-    outcome(compare())
-}
-
-fn compare() -> Result<()> {
+pub(crate) fn main() -> Result<()> {
     let load = load()?;
     let mut rows = snapshots::measured()?;
     rows.extend(restores()?);
     let head = format!(
-        "{}, etcd {ETCD}, Kubernetes {VERSION}, load average {load} before it began; {SNAPSHOTS} snapshots, {RESTORES} \
+        "{}, etcd {ETCD}, Kubernetes {KUBERNETES}, load average {load} before it began; {SNAPSHOTS} snapshots, {RESTORES} \
          restores of etcd, {RESTORES} with API servers, in turns; medians with their ranges.",
         machine()?,
     );
@@ -69,7 +48,7 @@ fn apply(on: &ControlPlaneEnv, log: &str) {
 }
 
 /// Writes keys until the first member of the provider's cluster reports a database of at least `least` bytes.
-fn grow(on: &ControlPlaneEnv, least: u64) -> Result<()> {
+pub(crate) fn grow(on: &ControlPlaneEnv, least: u64) -> Result<()> {
     let (node, keys) = (NODES[0], keys(on, NODES[0]));
     for round in 0.. {
         let reported = etcdctl(on, node, &["endpoint", "status", "--write-out=json"]).output()?;

@@ -18,8 +18,8 @@ use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
 use crate::comparison::{Row, alternate, timed};
-use crate::grow;
 use crate::report::{Result, done, memory};
+use crate::restore::grow;
 use crate::stack::{backup, etcd, etcdctl, new_environment};
 
 /// Number of snapshots that are measured.

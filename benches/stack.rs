@@ -7,8 +7,9 @@ use std::process::Command;
 
 use harness::binaries::binaries;
 use harness::engine::Engine;
-use harness::local_control_plane::{ControlPlaneEnv, ETCD, NODES, PORT, VERSION};
+use harness::local_control_plane::{ControlPlaneEnv, NODES, PORT};
 use harness::local_hosts::processes_of;
+use harness::versions::{ETCD, KUBERNETES};
 use rustix::process::{Signal, kill_process};
 
 use crate::report::{Result, done};
@@ -48,7 +49,7 @@ pub(crate) fn backup(trigger: &str) -> String {
 pub(crate) fn control_plane(on: &ControlPlaneEnv) -> String {
     let nodes = elements(on, &NODES);
     format!(
-        "resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
+        "resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{KUBERNETES}\"\n  \
          endpoint = \"{}:{PORT}\"\n  etcd = ha_etcd_cluster.this.access\n  deletion_protection = false\n  \
          nodes = {{\n{nodes}  }}\n}}\n",
         on.address("a")
@@ -115,7 +116,8 @@ impl Hand {
 
     /// Starts the control plane, and waits until the API servers are ready and leaders are elected.
     pub(crate) fn control_plane(&self) -> Result<()> {
-        let programs = binaries("kubernetes", VERSION).ok_or("there is no Kubernetes")?;
+        let programs =
+            binaries("kubernetes", KUBERNETES.as_str()).ok_or("there is no Kubernetes")?;
         self.run("by-hand-kubernetes.sh", &[&programs, Path::new("api.example.test")])
     }
 

@@ -1,37 +1,10 @@
 //! Benchmark of a node pool on hosts in memory, without an engine. Writes its table into docs/benchmarks.md. The control plane and the
 //! settings of the pool are those in `tests/fixtures/released/4156378d`.
-#![cfg(target_os = "linux")]
-#![allow(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    dead_code,
-    reason = "a program of its own, which uses a part of what benchmarks share"
-)]
-
-// `api`, `cluster` and `machines` are the simulated Kubernetes cluster of the provider's unit tests.
-#[path = "../src/resources/node_pool/fault_injection/api.rs"]
-mod api;
-#[path = "../src/resources/node_pool/fault_injection/cluster.rs"]
-mod cluster;
-mod comparison;
-#[path = "../src/actions/machines.rs"]
-mod machines;
-mod report;
-
-/// The items that `cluster` imports from the provider.
-mod actions {
-    pub(crate) use terraform_provider_ha::actions::stamp_path;
-
-    pub(crate) use crate::machines;
-}
 
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::path::Path;
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{env, fs};
@@ -50,13 +23,13 @@ use tfplugin::value::Datum;
 use tfplugin::wire::notation::datum;
 use tokio_util::sync::CancellationToken;
 
-use self::cluster::{API_CERTIFICATE, Cluster};
-use self::comparison::load;
-use self::machines::Machines;
-use self::report::{Result, median, memory, outcome, report};
+use crate::cluster::{API_CERTIFICATE, Cluster};
+use crate::comparison::load;
+use crate::machines::Machines;
+use crate::report::{Result, median, memory, report};
 
 /// The first argument that starts the benchmark binary as the process with the simulated hosts.
-const MODE: &str = "pool";
+pub(crate) const MODE: &str = "pool";
 /// Number of plans that are measured.
 const PLANS: usize = 3;
 /// The delay before each call to the agent of a distant host.
@@ -68,15 +41,7 @@ const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/relea
 /// The address of the control plane's host in the fixture.
 const SERVER: &str = "10.77.0.10";
 
-fn main() -> ExitCode {
-    let arguments: Vec<_> = env::args().skip(1).collect();
-    outcome(match arguments.as_slice() {
-        [mode, count] if mode == MODE => print_row(count),
-        _ => publish(),
-    })
-}
-
-fn publish() -> Result<()> {
+pub(crate) fn main() -> Result<()> {
     let mut table = format!(
         "Load average {} before it began; one apply of each operation, and the median of {PLANS} plans.\n\n\
          | workers | join | plan | plan, {} ms | upgrade | memory |\n| ---: | ---: | ---: | ---: | ---: | ---: |\n",
@@ -100,7 +65,7 @@ fn publish() -> Result<()> {
 }
 
 /// Measures a pool of `count` workers, and prints its row of the table.
-fn print_row(count: &str) -> Result<()> {
+pub(crate) fn print_row(count: &str) -> Result<()> {
     let mut pool = Pool::new(count.parse()?)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (saved, join) = runtime.block_on(pool.apply(None))?;

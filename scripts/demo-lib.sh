@@ -38,7 +38,10 @@ END
     # The caller's settings would change the output.
     for name in $(compgen -e | grep -E '^(TF|HA|PROBE|ETCDCTL)_' || true); do unset "$name"; done
     export PATH=$work/bin:$PATH TF_CLI_CONFIG_FILE=$work/cli.tfrc CHECKPOINT_DISABLE=1
-    [[ -t 1 ]] || export TF_CLI_ARGS=-no-color
+    export TF_CLI_ARGS=-no-color
+    # shellcheck disable=SC2154 # lib.sh sets $target
+    transcript=$target/${0##*/}.log demo_began=$SECONDS
+    : >"$transcript"
 }
 
 demo_leave() {
@@ -62,33 +65,40 @@ demo_offer() {
     done
 }
 
-step=0 step_began=0
+step=0
 if [[ -t 1 ]]; then bold=$'\e[1m' plain=$'\e[0m'; else bold='' plain=''; fi
 narrate() {
-    [[ $step -eq 0 ]] || printf '(%s s)\n' $((SECONDS - step_began))
-    step=$((step + 1)) step_began=$SECONDS
-    printf '\n%s%s. %s%s\n' "$bold" "$step" "$*" "$plain"
+    step=$((step + 1))
+    printf '\n%s%s%s\n' "$bold" "$(fmt -w 120 <<<"$step. $*")" "$plain"
+    printf '\n%s. %s\n' "$step" "$*" >>"$transcript"
 }
 
-# run STATUS COMMAND…: prints and runs the command, and fails unless it exits with STATUS.
+is_short() { [[ $(wc -l <"$work/last.txt") -le 7 ]]; }
+indent() { awk 'NF { sub(/^ +/, ""); print "    " $0 }'; }
+
+# step_failed REASON: shows the end of the last command's output, and exits.
+step_failed() {
+    is_short || tail -n 40 "$work/last.txt"
+    fail "step $step: $1. The whole output is in $transcript"
+}
+
+# run STATUS COMMAND…: prints and runs the command, and fails unless it exits with STATUS. The whole output goes to the transcript. Of a
+# long output, only the lines that `prints` selects are shown.
 run() {
     local expected=$1 status=0
     shift
-    printf '%s$ %s%s\n' "$bold" "$*" "$plain"
-    if [[ -t 1 ]] && have script; then
-        # Use a pseudo-terminal, so that the engine prints colours while its output is captured for the checks.
-        script -qec "$(printf '%q ' "$@")" "$work/raw.txt" </dev/null || status=$?
-    else
-        "$@" >"$work/raw.txt" 2>&1 </dev/null || status=$?
-        cat "$work/raw.txt"
-    fi
-    # The output of the last command, without colours.
-    sed -e 's/\x1b\[[0-9;]*m//g' -e 's/\r$//' "$work/raw.txt" >"$work/last.txt"
-    [[ $status -eq $expected ]] || fail "step $step: expected exit status $expected, got $status"
+    say "  \$ $*" | tee -a "$transcript"
+    "$@" 2>&1 </dev/null | tee "$work/last.txt" >>"$transcript" || status=$?
+    ! is_short || indent <"$work/last.txt"
+    [[ $status -eq $expected ]] || step_failed "expected exit status $expected, got $status"
 }
 
-# prints PATTERN: fails unless a line of the last command's output matches PATTERN.
-prints() { grep -qE -- "$1" "$work/last.txt" || fail "step $step: no line of the output matches: $1"; }
+# prints PATTERN: shows the first line of the last command's output that matches PATTERN, and fails if there is none.
+prints() {
+    local line
+    line=$(grep -m 1 -E -- "$1" "$work/last.txt") || step_failed "no line of the output matches: $1"
+    is_short || indent <<<"$line"
+}
 
 tf() {
     local expected=$1
@@ -96,6 +106,13 @@ tf() {
     run "$expected" "$engine_name" "$@"
 }
 
+# plan_is_empty [ARGUMENT…]: fails if a plan finds a change.
+plan_is_empty() {
+    tf 0 plan -detailed-exitcode "$@"
+    prints '^No changes'
+}
+
 demo_went_well() {
-    printf '\n%sThe demo succeeded: %s steps in %s s.%s\n' "$bold" "$step" "$SECONDS" "$plain"
+    printf '\n%sThe demo succeeded: %s steps in %s s.%s ' "$bold" "$step" $((SECONDS - demo_began)) "$plain"
+    say "The whole output is in $transcript."
 }

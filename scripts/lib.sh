@@ -18,6 +18,19 @@ fail() {
 
 have() { command -v "$1" >/dev/null 2>&1; }
 
+# build_briefly COMMAND…: runs a build with cargo, which would print a line for each of 300 libraries. Prints one line for every 50.
+build_briefly() {
+    local line count=0
+    CARGO_TERM_COLOR=never "$@" 2>&1 | while IFS= read -r line; do
+        case $line in
+        *' Compiling '*"($root"*) say "${line% (*}" ;;
+        *' Compiling '*) ((++count % 50)) || say "   Compiling library number $count" ;;
+        *' Download'*) ;;
+        *) say "$line" ;;
+        esac
+    done
+}
+
 # use_tools: puts the tools of `make test` and the agent for tests into the environment. Installs the tools if necessary.
 use_tools() {
     [[ -e $target/tools.env ]] || scripts/setup
@@ -58,8 +71,41 @@ filter_of() {
     done
 }
 
-# conda_install PACKAGE=VERSION DIRECTORY: installs one package of conda-forge, without its dependencies. Fails without micromamba.
-conda_install() { have micromamba && micromamba create -y -q --no-deps --override-channels -c conda-forge -p "$2" "$1" >&2; }
+# version_of TOOL [LABEL|VERSION]: prints a version from tests/tools/versions.txt, by default the one that most tests run.
+version_of() {
+    if [[ $1 == kubernetes && -z ${2:-} ]]; then
+        "$root/scripts/tools/kubernetes-version"
+        return
+    fi
+    awk -v tool="$1" -v wanted="${2:-}" '
+        $1 != tool { next }
+        wanted == "" || wanted == $2 || wanted == $3 { print $3; found = 1; exit }
+        { known = known (known ? ", " : "; it has ") $2 " (" $3 ")" }
+        END { if (!found) { print "error: tests/tools/versions.txt has no " tool " " wanted known > "/dev/stderr"; exit 1 } }
+    ' "$root/tests/tools/versions.txt"
+}
+
+# go_module TOOL VERSION: prints the directory of the Go module that pins the dependencies of a tool, if there is one.
+go_module() {
+    local directory
+    for directory in "tests/tools/$1"{"/$2","/${2%.*}",}; do
+        if [[ -e $directory/go.mod ]]; then
+            say "$directory"
+            return
+        fi
+    done
+}
+
+# print_kubernetes: prints which Kubernetes runs, and how to choose the newest.
+print_kubernetes() {
+    local version newest
+    version=$(version_of kubernetes) newest=$(version_of kubernetes newest)
+    if [[ $version == "$newest" ]]; then
+        say "Kubernetes: $version, the newest supported release"
+    else
+        say "Kubernetes: $version; KUBERNETES=newest selects $newest, which is compiled if its release site is unreachable"
+    fi
+}
 
 # at_least WANTED FOUND: succeeds if version FOUND is WANTED or newer.
 at_least() { [[ $(printf '%s\n%s\n' "$1" "$2" | sort -V | head -n 1) == "$1" ]]; }

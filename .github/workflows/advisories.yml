@@ -18,5 +18,5 @@ jobs:
           persist-credentials: false
       - run: scripts/tools/rust
       - run: |
-          deny=$(scripts/tools/cargo-tool cargo-deny)
+          deny=$(scripts/tools/fetch cargo-deny)/cargo-deny
           "$deny" --locked --workspace check advisories

@@ -28,8 +28,8 @@ module "control_plane" {
   source = "../../modules/control-plane"
 
   name               = "stacked"
-  etcd_version       = "3.7.4"
-  kubernetes_version = "1.37.3"
+  etcd_version       = var.etcd_version
+  kubernetes_version = var.kubernetes_version
   # The load balancers listen on the virtual IP and the API servers on the address of their host, so both can use port 6443.
   endpoint = "${split("/", var.virtual_ip)[0]}:6443"
 

@@ -66,3 +66,15 @@ variable "deletion_protection" {
   type        = bool
   default     = true
 }
+
+variable "etcd_version" {
+  description = "Version of etcd."
+  type        = string
+  default     = "3.7.4"
+}
+
+variable "kubernetes_version" {
+  description = "Version of Kubernetes."
+  type        = string
+  default     = "1.37.3"
+}

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use host::{Host, HostError, Hosts, Lease, Locked, Target, Transport, WaitPolicy};
@@ -17,7 +18,7 @@ use tracing::warn;
 use super::converge::log_if_slow;
 use super::failures::chain;
 use super::fleet_member::Member;
-use super::gather::gather;
+use super::gather::{Ask, gather};
 use super::{Answers, Failures, FleetKey, Stopped};
 
 /// Number of retries for an interrupted observation. A broken connection may take a moment to be detected as closed.
@@ -92,6 +93,10 @@ impl Fleet {
         self.members.keys()
     }
 
+    fn key_set(&self) -> BTreeSet<FleetKey> {
+        self.keys().cloned().collect()
+    }
+
     /// Returns the connection settings of the hosts, in the order of their keys.
     pub fn targets(&self) -> impl Iterator<Item = Target> {
         self.members.values().map(|it| it.lease.target().clone())
@@ -121,6 +126,7 @@ impl Fleet {
     ///
     /// # Errors
     /// Returns [`Stopped::Locked`] if another run holds the lock on any host. All locks of this run are then released.
+    #[boxed]
     pub async fn lock(&mut self, awaited: &BTreeSet<FleetKey>, by: Instant) -> Result<(), Stopped> {
         let locks = self.members.iter_mut().map(async |(key, member)| {
             let wait_policy =
@@ -152,17 +158,20 @@ impl Fleet {
         F: Fn(FleetKey, Locked) -> A + Sync,
         A: Future<Output = Result<T, HostError>> + Send,
     {
-        let ask = &ask;
+        self.each_boxed(&|key, host| Box::pin(ask(key, host))).await
+    }
+
+    async fn each_boxed<T: Send>(&mut self, ask: &Ask<'_, Locked, T>) -> Answers<T> {
         let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
         for (key, member) in &mut self.members {
             asked.push(Box::pin(async move {
-                let mut answer = member.ask(key, ask).await;
+                let mut answer = member.ask(ask).await;
                 for _ in 0..RETRIES {
                     if !member.is_expected || !answer.as_ref().is_err_and(HostError::is_transient) {
                         break;
                     }
                     sleep(RETRY_DELAY).await;
-                    answer = member.ask(key, ask).await;
+                    answer = member.ask(ask).await;
                 }
                 member.note_observation(answer.as_ref().err());
                 (key.clone(), answer)
@@ -178,11 +187,18 @@ impl Fleet {
         F: Fn(FleetKey, Locked) -> A + Sync,
         A: Future<Output = Result<T, HostError>> + Send,
     {
-        let ask = &ask;
+        self.some_boxed(keys, &|key, host| Box::pin(ask(key, host))).await
+    }
+
+    async fn some_boxed<T: Send>(
+        &mut self,
+        keys: &BTreeSet<FleetKey>,
+        ask: &Ask<'_, Locked, T>,
+    ) -> Answers<T> {
         let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
         for (key, member) in &mut self.members {
             if keys.contains(key) {
-                asked.push(Box::pin(async move { (key.clone(), member.ask(key, ask).await) }));
+                asked.push(Box::pin(async move { (key.clone(), member.ask(ask).await) }));
             }
         }
         gather(asked).await
@@ -198,12 +214,12 @@ impl Fleet {
         ask: F,
     ) -> Result<Option<T>, HostError>
     where
-        F: Fn(FleetKey, Locked) -> A,
-        A: Future<Output = Result<T, HostError>>,
+        F: Fn(FleetKey, Locked) -> A + Sync,
+        A: Future<Output = Result<T, HostError>> + Send,
     {
         let key = key.into();
         match self.members.get_mut(&key) {
-            Some(member) => member.ask(&key, &ask).await.map(Some),
+            Some(member) => member.ask(&|key, host| Box::pin(ask(key, host))).await.map(Some),
             None => Ok(None),
         }
     }
@@ -214,7 +230,7 @@ impl Fleet {
         F: Fn(FleetKey, Host) -> A + Sync,
         A: Future<Output = Result<T, HostError>> + Send,
     {
-        self.observe_some(&self.members.keys().cloned().collect(), ask).await
+        self.observe_some(&self.key_set(), ask).await
     }
 
     /// Calls `ask` concurrently on the hosts in `keys` without locking them, for read-only observations.
@@ -223,11 +239,18 @@ impl Fleet {
         F: Fn(FleetKey, Host) -> A + Sync,
         A: Future<Output = Result<T, HostError>> + Send,
     {
-        let ask = &ask;
+        self.observe_some_boxed(keys, &|key, host| Box::pin(ask(key, host))).await
+    }
+
+    async fn observe_some_boxed<T: Send>(
+        &self,
+        keys: &BTreeSet<FleetKey>,
+        ask: &Ask<'_, Host, T>,
+    ) -> Answers<T> {
         let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
         for (key, member) in keys.iter().filter_map(|it| self.members.get_key_value(it)) {
             asked.push(Box::pin(async move {
-                (key.clone(), self.ask_unlocked(key, member, ask).await)
+                (key.clone(), member.ask_unlocked(&self.hosts, ask).await)
             }));
         }
         gather(asked).await
@@ -239,13 +262,20 @@ impl Fleet {
     /// If the call fails on every host, returns each host's error under that host's key.
     pub async fn first<T, F, A>(&self, ask: F) -> Result<T, BTreeMap<FleetKey, HostError>>
     where
-        F: Fn(FleetKey, Host) -> A,
-        A: Future<Output = Result<T, HostError>>,
+        F: Fn(FleetKey, Host) -> A + Sync,
+        A: Future<Output = Result<T, HostError>> + Send,
     {
+        self.first_boxed(&|key, host| Box::pin(ask(key, host))).await
+    }
+
+    async fn first_boxed<T>(
+        &self,
+        ask: &Ask<'_, Host, T>,
+    ) -> Result<T, BTreeMap<FleetKey, HostError>> {
         let asked = self
             .members
             .iter()
-            .map(async |(key, member)| (key.clone(), self.ask_unlocked(key, member, &ask).await));
+            .map(async |(key, member)| (key.clone(), member.ask_unlocked(&self.hosts, ask).await));
         let mut asked: FuturesUnordered<_> = asked.collect();
         let mut why = BTreeMap::new();
         while let Some((key, answer)) = asked.next().await {
@@ -257,26 +287,6 @@ impl Fleet {
         Err(why)
     }
 
-    async fn ask_unlocked<T, F, A>(
-        &self,
-        key: &FleetKey,
-        member: &Member,
-        ask: &F,
-    ) -> Result<T, HostError>
-    where
-        F: Fn(FleetKey, Host) -> A,
-        A: Future<Output = Result<T, HostError>>,
-    {
-        member.fail_if_recently_unreachable()?;
-        let host = self.hosts.connect_to_read(member.lease.target()).await;
-        member.remember(&host);
-        let host = host?;
-        if let Some(shown) = host.key() {
-            member.host_key.get_or_init(|| shown.to_owned());
-        }
-        ask(key.to_owned(), host).await
-    }
-
     /// Returns the verified SSH public key of each host ("ssh-ed25519 AAAA…"), for pinning.
     pub fn host_keys(&self) -> BTreeMap<FleetKey, String> {
         let key = |(key, member): (&FleetKey, &Member)| {
@@ -286,6 +296,7 @@ impl Fleet {
     }
 
     /// Releases all locks, so that the next run can acquire them while this process is still alive.
+    #[boxed]
     pub async fn release(&mut self) {
         join_all(self.members.values_mut().map(|it| it.lease.release())).await;
     }

@@ -4,16 +4,17 @@
     reason = "remembers for how long a host has been unreachable"
 )]
 
-use std::future::Future;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use host::{HostError, Lease, Locked, WaitPolicy};
+use async_recursion::async_recursion as boxed;
+use host::{Host, HostError, Hosts, Lease, Locked, WaitPolicy};
 use planner::health::Unusable;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::failures::chain;
+use super::gather::Ask;
 use super::last_logged::LastLogged;
 use super::{Failures, FleetKey, unusable};
 
@@ -59,15 +60,35 @@ impl Member {
         WaitPolicy::Boot(Instant::now() + self.lease.target().boot_wait())
     }
 
-    pub(super) async fn ask<T, F, A>(&mut self, key: &FleetKey, ask: &F) -> Result<T, HostError>
-    where
-        F: Fn(FleetKey, Locked) -> A,
-        A: Future<Output = Result<T, HostError>>,
-    {
+    /// Calls `ask` under this run's lock.
+    pub(super) async fn ask<T>(&mut self, ask: &Ask<'_, Locked, T>) -> Result<T, HostError> {
         let host = self.locked(self.wait_policy()).await?;
-        ask(key.to_owned(), host).await
+        ask(self.key.clone(), host).await
     }
 
+    /// Calls `ask` without a lock.
+    pub(super) async fn ask_unlocked<T>(
+        &self,
+        hosts: &Hosts,
+        ask: &Ask<'_, Host, T>,
+    ) -> Result<T, HostError> {
+        let host = self.connect_to_read(hosts).await?;
+        ask(self.key.clone(), host).await
+    }
+
+    #[boxed]
+    async fn connect_to_read(&self, hosts: &Hosts) -> Result<Host, HostError> {
+        self.fail_if_recently_unreachable()?;
+        let host = hosts.connect_to_read(self.lease.target()).await;
+        self.remember(&host);
+        let host = host?;
+        if let Some(shown) = host.key() {
+            self.host_key.get_or_init(|| shown.to_owned());
+        }
+        Ok(host)
+    }
+
+    #[boxed]
     pub(super) async fn locked(&mut self, wait_policy: WaitPolicy) -> Result<Locked, HostError> {
         if wait_policy == WaitPolicy::Once || self.set_aside.is_some() {
             self.fail_if_recently_unreachable()?;
@@ -92,7 +113,7 @@ impl Member {
     }
 
     /// Stores the outcome of a connection attempt. Logs only changes: the host became unreachable, its error changed, or it answers again.
-    pub(super) fn remember<T>(&self, tried: &Result<T, HostError>) {
+    fn remember<T>(&self, tried: &Result<T, HostError>) {
         let error = tried.as_ref().err().filter(|it| matches!(it, HostError::Unreachable { .. }));
         self.failures.note(&self.key, error);
         let error = error.map(unusable);

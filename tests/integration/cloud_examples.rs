@@ -18,14 +18,16 @@ fn check(example: &str, provider: &str) {
     }
 }
 
-#[test]
-#[ignore = "needs a provider of 1.3 GB: run by `make soak`"]
-fn checks_aws_example() {
-    check("examples/aws", "hashicorp/aws");
-}
+mod soak {
+    use super::*;
 
-#[test]
-#[ignore = "builds a provider: run by `make soak`"]
-fn checks_hetzner_example() {
-    check("examples/hetzner", "hetznercloud/hcloud");
+    #[test]
+    fn checks_aws_example() {
+        check("examples/aws", "hashicorp/aws");
+    }
+
+    #[test]
+    fn checks_hetzner_example() {
+        check("examples/hetzner", "hetznercloud/hcloud");
+    }
 }

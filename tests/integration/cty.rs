@@ -15,31 +15,35 @@ use tfplugin::wire::{decode, decode_state, encode};
 const SEED: &str = "1";
 const COUNT: &str = "10000";
 
-#[test]
-fn round_trips_values_of_go_cty() {
-    let written = run("write", "");
-    let mut answers = String::new();
-    let (mut lines, mut stored) = (0, 0);
-    for line in written.lines() {
-        let [json, msgpack, state] = line.split('\t').collect::<Vec<_>>().try_into().unwrap();
-        let ty = Type::from_json(json.as_bytes()).unwrap();
-        let value =
-            DynamicValue { msgpack: from_base64(msgpack).into(), ..DynamicValue::default() };
-        let datum = decode(Some(&value), &ty).unwrap();
-        let encoded = encode(&datum, &ty).unwrap();
-        assert_eq!(encoded, value, "other bytes for {datum:?} of {json}");
-        if !state.is_empty() {
-            let state = serde_json::from_slice(&from_base64(state)).unwrap();
-            assert_eq!(decode_state(&state, &ty).unwrap(), datum, "of {json}");
-            stored += 1;
+mod ci {
+    use super::*;
+
+    #[test]
+    fn round_trips_values_of_go_cty() {
+        let written = run("write", "");
+        let mut answers = String::new();
+        let (mut lines, mut stored) = (0, 0);
+        for line in written.lines() {
+            let [json, msgpack, state] = line.split('\t').collect::<Vec<_>>().try_into().unwrap();
+            let ty = Type::from_json(json.as_bytes()).unwrap();
+            let value =
+                DynamicValue { msgpack: from_base64(msgpack).into(), ..DynamicValue::default() };
+            let datum = decode(Some(&value), &ty).unwrap();
+            let encoded = encode(&datum, &ty).unwrap();
+            assert_eq!(encoded, value, "other bytes for {datum:?} of {json}");
+            if !state.is_empty() {
+                let state = serde_json::from_slice(&from_base64(state)).unwrap();
+                assert_eq!(decode_state(&state, &ty).unwrap(), datum, "of {json}");
+                stored += 1;
+            }
+            let ty = String::from_utf8(ty.to_json()).unwrap();
+            answers.extend([&ty, "\t", &to_base64(&encoded.msgpack), "\n"]);
+            lines += 1;
         }
-        let ty = String::from_utf8(ty.to_json()).unwrap();
-        answers.extend([&ty, "\t", &to_base64(&encoded.msgpack), "\n"]);
-        lines += 1;
+        assert_eq!(lines, 10_000);
+        assert!(stored > lines / 3, "only {stored} values could be stored");
+        assert_eq!(run("check", &answers), "10000 checked, 0 mismatches\n");
     }
-    assert_eq!(lines, 10_000);
-    assert!(stored > lines / 3, "only {stored} values could be stored");
-    assert_eq!(run("check", &answers), "10000 checked, 0 mismatches\n");
 }
 
 /// Runs the Go program with `input` on stdin, and returns its stdout.

@@ -1,9 +1,8 @@
-//! The integration tests that need no separate hosts. They share one binary, because each test binary links the provider again. The test
-//! `docs` checks the sources and the documentation, and `lab` has the tests that need real hosts.
+//! Tests with real engines and servers, on hosts that are directories of this machine. `cargo test` leaves them out; `scripts/cargo`
+//! installs the programs that they need.
 //!
-//! Some tests need programs that may be missing: etcd and Kubernetes (`scripts/lab/binaries`), HAProxy and BIND
-//! (`scripts/tools/debian`). Such a test is then skipped with a note, or fails if the environment variable CI is set. TERRAFORM and TOFU
-//! name the engines; the defaults are `terraform` and `tofu` on PATH.
+//! If a program is unavailable, its tests are recorded as skipped, or fail if the environment variable CI is set. TERRAFORM and TOFU name
+//! the engines.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,
@@ -14,19 +13,12 @@
     reason = "a test drives processes, fails by panicking, and reports when it is skipped"
 )]
 
-mod support;
-
-mod agent;
-mod agent_pki;
-mod agent_services;
 mod cli;
 mod cloud_examples;
 mod control_plane;
 mod cty;
 mod dns;
+mod engines;
 mod etcd;
-mod gate;
 mod kubernetes;
 mod load_balancer;
-mod local_host;
-mod process;

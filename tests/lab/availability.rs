@@ -45,92 +45,104 @@ fn shown(on: &Stacked, units: &[&str], property: &str) -> [String; 3] {
     THREE.map(|host| on.lab().ssh(host, &command).split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn carries_on_during_single_faults() {
-    let Some(on) = Stacked::new(Engine::Terraform, 3) else { return };
-    on.configure(&THREE, &[], "");
-    on.at().apply_until_clean();
-    status(on.at()).succeeds().never_prints("etcd proxy");
-    on.lab().assert_confined(0, &[PROXY]);
-    let vital = ["etcd-prod", PROXY, "haproxy-prod", "keepalived-prod"];
-    assert_eq!(shown(&on, &vital, "OOMScoreAdjust"), ["-999 -999 -999 -999"; 3]);
+mod soak {
+    use super::*;
 
-    let topology = on.topology(&THREE, &THREE);
-    let mut trial = Trial::start(&topology);
-    for (fault, role) in [
-        (Fault::CutOff, Role::Follower),
-        (Fault::Frozen, Role::Follower),
-        (Fault::PowerLoss, Role::Leader),
-    ] {
-        let [during, after] = trial.inject(fault, role, FAULT);
-        assert!(0 < during.cut, "no API server had to move: {during:?}");
-        assert_carries_on(&during);
-        assert_carries_on(&after);
+    #[test]
+    fn carries_on_during_single_faults() {
+        let Some(on) = Stacked::new(Engine::Terraform, 3) else { return };
+        on.configure(&THREE, &[], "");
+        on.at().apply_until_clean();
+        status(on.at()).succeeds().never_prints("etcd proxy");
+        on.lab().assert_confined(0, &[PROXY]);
+        let vital = ["etcd-prod", PROXY, "haproxy-prod", "keepalived-prod"];
+        assert_eq!(shown(&on, &vital, "OOMScoreAdjust"), ["-999 -999 -999 -999"; 3]);
+
+        let topology = on.topology(&THREE, &THREE);
+        let mut trial = Trial::start(&topology);
+        for (fault, role) in [
+            (Fault::CutOff, Role::Follower),
+            (Fault::Frozen, Role::Follower),
+            (Fault::PowerLoss, Role::Leader),
+        ] {
+            let [during, after] = trial.inject(fault, role, FAULT);
+            assert!(0 < during.cut, "no API server had to move: {during:?}");
+            assert_carries_on(&during);
+            assert_carries_on(&after);
+        }
+        on.at().plan_is_empty();
+
+        let maintenance = |round| {
+            format!(
+                "maintenance = {{ triggers = {{ round = \"{round}\" }}, command = [\"true\"] }}"
+            )
+        };
+        let (members, triggers) =
+            (shown(&on, &["etcd-prod"], "MainPID"), r#"etcd_restart_triggers = { reason = "1" }"#);
+        on.configure(&THREE, &[], &format!("{triggers}\n{}", maintenance(1)));
+        let restarted = trial.during("etcd_restart_triggers", || drop(on.at().apply()));
+        assert_handed_over(&restarted);
+        assert!(
+            restarted.exits == 0
+                && shown(&on, &["etcd-prod"], "MainPID")
+                    .iter()
+                    .zip(&members)
+                    .all(|it| it.0 != it.1)
+        );
+        on.configure(&THREE, &[], &format!("{triggers}\n{}", maintenance(2)));
+        assert_handed_over(&trial.during("maintenance", || drop(on.at().apply())));
+
+        drop(trial);
+        on.at().destroy();
+        assert_eq!(shown(&on, &[PROXY], "LoadState,MainPID"), ["0 not-found"; 3]);
+        on.lab().ssh(0, &format!("test ! -e /var/lib/{PROXY} && test ! -e /run/{PROXY}"));
     }
-    on.at().plan_is_empty();
 
-    let maintenance = |round| {
-        format!("maintenance = {{ triggers = {{ round = \"{round}\" }}, command = [\"true\"] }}")
-    };
-    let (members, triggers) =
-        (shown(&on, &["etcd-prod"], "MainPID"), r#"etcd_restart_triggers = { reason = "1" }"#);
-    on.configure(&THREE, &[], &format!("{triggers}\n{}", maintenance(1)));
-    let restarted = trial.during("etcd_restart_triggers", || drop(on.at().apply()));
-    assert_handed_over(&restarted);
-    assert!(
-        restarted.exits == 0
-            && shown(&on, &["etcd-prod"], "MainPID").iter().zip(&members).all(|it| it.0 != it.1)
-    );
-    on.configure(&THREE, &[], &format!("{triggers}\n{}", maintenance(2)));
-    assert_handed_over(&trial.during("maintenance", || drop(on.at().apply())));
+    #[test]
+    fn gives_proxy_to_released_cluster_without_restart() {
+        const SERVERS: &str = r#"control_plane_nodes = ["h0", "h1", "h2"]"#;
+        let Some(mut on) = Stacked::new(Engine::Terraform, 4) else { return };
+        let configure = |on: &Stacked, members: &str| {
+            on.configure(&[0, 1, 2, 3], &[], &format!("{SERVERS}\netcd_members = {members}"));
+        };
+        let (before, after) = (r#"["h0", "h1", "h2"]"#, r#"["h1", "h2", "h3"]"#);
+        on.use_release(&Release::build("1ea2cf97"));
+        configure(&on, before);
+        on.at().apply();
+        let kubernetes =
+            ["kube-apiserver-prod", "kube-controller-manager-prod", "kube-scheduler-prod"];
+        let all = [&kubernetes[..], &["etcd-prod", "haproxy-prod", "keepalived-prod"]].concat();
+        let (processes, components) =
+            (shown(&on, &all, "MainPID"), shown(&on, &kubernetes, "MainPID"));
 
-    drop(trial);
-    on.at().destroy();
-    assert_eq!(shown(&on, &[PROXY], "LoadState,MainPID"), ["0 not-found"; 3]);
-    on.lab().ssh(0, &format!("test ! -e /var/lib/{PROXY} && test ! -e /run/{PROXY}"));
-}
+        on.use_current();
+        configure(&on, before);
+        on.at().apply_until_clean();
+        assert_eq!(shown(&on, &all, "MainPID"), processes);
+        status(on.at()).succeeds().prints(
+            "advice: h0: kube-apiserver-prod.service needs a restart to use the etcd proxy",
+        );
+        let mut check = on.at().command(&["plan"]);
+        check.env("HA_REQUIRE_HEALTHY", "1");
+        on.at()
+            .output("plan", check)
+            .succeeds()
+            .prints("terraform-provider-ha restart control-plane");
 
-#[test]
-#[ignore = "needs a second build: run by `make soak`"]
-fn gives_proxy_to_released_cluster_without_restart() {
-    const SERVERS: &str = r#"control_plane_nodes = ["h0", "h1", "h2"]"#;
-    let Some(mut on) = Stacked::new(Engine::Terraform, 4) else { return };
-    let configure = |on: &Stacked, members: &str| {
-        on.configure(&[0, 1, 2, 3], &[], &format!("{SERVERS}\netcd_members = {members}"));
-    };
-    let (before, after) = (r#"["h0", "h1", "h2"]"#, r#"["h1", "h2", "h3"]"#);
-    on.use_release(&Release::build("1ea2cf97"));
-    configure(&on, before);
-    on.at().apply();
-    let kubernetes = ["kube-apiserver-prod", "kube-controller-manager-prod", "kube-scheduler-prod"];
-    let all = [&kubernetes[..], &["etcd-prod", "haproxy-prod", "keepalived-prod"]].concat();
-    let (processes, components) = (shown(&on, &all, "MainPID"), shown(&on, &kubernetes, "MainPID"));
+        configure(&on, after);
+        on.at().apply_until_clean();
+        assert_eq!(shown(&on, &kubernetes, "MainPID"), components);
 
-    on.use_current();
-    configure(&on, before);
-    on.at().apply_until_clean();
-    assert_eq!(shown(&on, &all, "MainPID"), processes);
-    status(on.at())
-        .succeeds()
-        .prints("advice: h0: kube-apiserver-prod.service needs a restart to use the etcd proxy");
-    let mut check = on.at().command(&["plan"]);
-    check.env("HA_REQUIRE_HEALTHY", "1");
-    on.at().output("plan", check).succeeds().prints("terraform-provider-ha restart control-plane");
-
-    configure(&on, after);
-    on.at().apply_until_clean();
-    assert_eq!(shown(&on, &kubernetes, "MainPID"), components);
-
-    let topology = on.topology(&[1, 2, 3], &THREE);
-    let mut trial = Trial::start(&topology);
-    assert_handed_over(&trial.during("restart", || {
-        on.at().subcommand(&["restart", "control-plane", "--yes"]).succeeds();
-    }));
-    on.at().plan_is_empty();
-    status(on.at()).succeeds().never_prints("etcd proxy");
-    let proxies = topology.proxies();
-    let is_used = proxies.iter().filter(|it| it.1.members.iter().any(|it| 0 < it.connections));
-    assert_eq!(is_used.count(), 3, "{proxies:?}");
-    assert_carries_on(&trial.inject(Fault::Frozen, Role::Follower, FAULT)[0]);
+        let topology = on.topology(&[1, 2, 3], &THREE);
+        let mut trial = Trial::start(&topology);
+        assert_handed_over(&trial.during("restart", || {
+            on.at().subcommand(&["restart", "control-plane", "--yes"]).succeeds();
+        }));
+        on.at().plan_is_empty();
+        status(on.at()).succeeds().never_prints("etcd proxy");
+        let proxies = topology.proxies();
+        let is_used = proxies.iter().filter(|it| it.1.members.iter().any(|it| 0 < it.connections));
+        assert_eq!(is_used.count(), 3, "{proxies:?}");
+        assert_carries_on(&trial.inject(Fault::Frozen, Role::Follower, FAULT)[0]);
+    }
 }

@@ -6,28 +6,38 @@ use harness::engine::Engine;
 use harness::lab::control_plane::ControlPlaneEnv;
 use harness::lab::program::run;
 
-#[test]
-#[ignore = "`make soak` runs it, if KUBE_BENCH names the directory of a release"]
-fn passes_checks_as_documented() {
-    let Ok(release) = env::var("KUBE_BENCH") else {
-        return harness::skipped::record("KUBE_BENCH is not set");
-    };
-    let Some(on) = ControlPlaneEnv::new(Engine::Tofu, 1) else { return };
-    on.spec(&[("a", 0)], "anonymous_paths = []\nenable_admission_plugins = [\"AlwaysPullImages\"]");
-    on.on.at.apply();
-    run("cp", &["-R", &release, on.on.lab.hosts[0].root().join("bench").to_str().unwrap()])
-        .unwrap();
+mod soak {
+    use super::*;
 
-    let (_, page) =
-        include_str!("../../docs/guides/security.md").split_once("## CIS benchmark").unwrap();
-    let commands = page.split("```").nth(1).unwrap().trim_start_matches("shell");
-    let report = on.on.lab.ssh(0, &format!("cd /bench; name=prod etcd=store{commands}"));
-    for line in report.lines().filter(|it| it.starts_with("[FAIL]") || it.starts_with("[WARN]")) {
-        let check = line.split(' ').nth(1).unwrap();
+    #[test]
+    fn passes_checks_as_documented() {
+        let Ok(release) = env::var("KUBE_BENCH") else {
+            return harness::skipped::record("KUBE_BENCH is not set");
+        };
+        let Some(on) = ControlPlaneEnv::new(Engine::Tofu, 1) else { return };
+        on.spec(
+            &[("a", 0)],
+            "anonymous_paths = []\nenable_admission_plugins = [\"AlwaysPullImages\"]",
+        );
+        on.on.at.apply();
+        run("cp", &["-R", &release, on.on.lab.hosts[0].root().join("bench").to_str().unwrap()])
+            .unwrap();
+
+        let (_, page) =
+            include_str!("../../docs/guides/security.md").split_once("## CIS benchmark").unwrap();
+        let commands = page.split("```").nth(1).unwrap().trim_start_matches("shell");
+        let report = on.on.lab.ssh(0, &format!("cd /bench; name=prod etcd=store{commands}"));
+        for line in report.lines().filter(|it| it.starts_with("[FAIL]") || it.starts_with("[WARN]"))
+        {
+            let check = line.split(' ').nth(1).unwrap();
+            assert!(
+                page.split([' ', ',']).any(|it| it == check),
+                "the guide does not explain {check}:\n{report}"
+            );
+        }
         assert!(
-            page.split([' ', ',']).any(|it| it == check),
-            "the guide does not explain {check}:\n{report}"
+            page.contains(&format!("passes {} ", report.matches("[PASS]").count())),
+            "{report}"
         );
     }
-    assert!(page.contains(&format!("passes {} ", report.matches("[PASS]").count())), "{report}");
 }

@@ -8,59 +8,63 @@ use harness::engine::Engine;
 use harness::lab::control_plane::{ControlPlaneEnv, LIMIT};
 use harness::processes::until_within;
 
-#[test]
-fn runs_under_systemd() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform, 3) else { return };
-    let before = [0, 1, 2].map(|it| on.on.lab.hosts[it].own_files());
-    let metrics = r#"resource "ha_etcd_cluster" "this" { metrics = "node" }"#;
-    fs::write(on.on.at.path("etcd_override.tf"), metrics).unwrap();
-    on.spec(&[("a", 0), ("b", 1)], "");
-    on.on.at.apply_until_clean();
-    for host in [0, 1] {
-        assert_hardened(&on, host);
-    }
+mod soak {
+    use super::*;
 
-    let metrics = format!("curl -sf http://{}:2381/metrics", on.on.lab.address(0));
-    assert!(on.on.lab.ssh(1, &metrics).contains("etcd_server_has_leader 1"));
-    takes_snapshot_in_sandbox(&on);
-
-    // A scheduler change restarts only the scheduler. During a rolling restart, one API server is always ready.
-    let pids = on.pids(1);
-    on.spec(&[("a", 0), ("b", 1)], "scheduler = { extra_args = [\"--v=1\"] }");
-    on.on.at.apply_until_clean();
-    let after = on.pids(1);
-    assert_eq!((&pids[..2], pids[2] == after[2]), (&after[..2], false));
-    on.spec(&[("a", 0), ("b", 1)], "shutdown_delay = \"2s\"\nmetrics = \"node\"");
-    thread::scope(|scope| {
-        let applied = scope.spawn(|| on.on.at.apply_until_clean());
-        while !applied.is_finished() {
-            let ready = [0, 1].map(|it| on.status(it, "/readyz") == "200");
-            assert!(ready[0] || ready[1], "both were away");
-            thread::sleep(Duration::from_millis(200));
+    #[test]
+    fn runs_under_systemd() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform, 3) else { return };
+        let before = [0, 1, 2].map(|it| on.on.lab.hosts[it].own_files());
+        let metrics = r#"resource "ha_etcd_cluster" "this" { metrics = "node" }"#;
+        fs::write(on.on.at.path("etcd_override.tf"), metrics).unwrap();
+        on.spec(&[("a", 0), ("b", 1)], "");
+        on.on.at.apply_until_clean();
+        for host in [0, 1] {
+            assert_hardened(&on, host);
         }
-    });
 
-    for port in [10257, 10259] {
-        let metrics = format!("curl -sk https://{}:{port}/metrics", on.on.lab.address(0));
-        assert!(on.on.lab.ssh(1, &metrics).contains("Forbidden"), "open, and not anonymously");
-    }
+        let metrics = format!("curl -sf http://{}:2381/metrics", on.on.lab.address(0));
+        assert!(on.on.lab.ssh(1, &metrics).contains("etcd_server_has_leader 1"));
+        takes_snapshot_in_sandbox(&on);
 
-    // systemd starts the components after a power loss, without an apply.
-    on.on.lab.cut_power(1);
-    on.on.lab.start(1);
-    on.until_ready(1);
-    on.on.at.apply_until_clean();
+        // A scheduler change restarts only the scheduler. During a rolling restart, one API server is always ready.
+        let pids = on.pids(1);
+        on.spec(&[("a", 0), ("b", 1)], "scheduler = { extra_args = [\"--v=1\"] }");
+        on.on.at.apply_until_clean();
+        let after = on.pids(1);
+        assert_eq!((&pids[..2], pids[2] == after[2]), (&after[..2], false));
+        on.spec(&[("a", 0), ("b", 1)], "shutdown_delay = \"2s\"\nmetrics = \"node\"");
+        thread::scope(|scope| {
+            let applied = scope.spawn(|| on.on.at.apply_until_clean());
+            while !applied.is_finished() {
+                let ready = [0, 1].map(|it| on.status(it, "/readyz") == "200");
+                assert!(ready[0] || ready[1], "both were away");
+                thread::sleep(Duration::from_millis(200));
+            }
+        });
 
-    on.spec(&[("b", 1), ("c", 2)], "shutdown_delay = \"2s\"\nmetrics = \"node\"");
-    on.on.at.apply_until_clean();
-    is_bare(&on, 0);
-    on.until_ready(2);
-    on.on.at.destroy();
-    for host in [1, 2] {
-        is_bare(&on, host);
-    }
-    for (host, before) in before.iter().enumerate() {
-        crate::examples::leaves_what_is_documented(&on.on.lab, host, before);
+        for port in [10257, 10259] {
+            let metrics = format!("curl -sk https://{}:{port}/metrics", on.on.lab.address(0));
+            assert!(on.on.lab.ssh(1, &metrics).contains("Forbidden"), "open, and not anonymously");
+        }
+
+        // systemd starts the components after a power loss, without an apply.
+        on.on.lab.cut_power(1);
+        on.on.lab.start(1);
+        on.until_ready(1);
+        on.on.at.apply_until_clean();
+
+        on.spec(&[("b", 1), ("c", 2)], "shutdown_delay = \"2s\"\nmetrics = \"node\"");
+        on.on.at.apply_until_clean();
+        is_bare(&on, 0);
+        on.until_ready(2);
+        on.on.at.destroy();
+        for host in [1, 2] {
+            is_bare(&on, host);
+        }
+        for (host, before) in before.iter().enumerate() {
+            crate::examples::leaves_what_is_documented(&on.on.lab, host, before);
+        }
     }
 }
 

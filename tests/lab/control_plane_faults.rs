@@ -41,68 +41,74 @@ fn ready(on: &ControlPlaneEnv, hosts: &[usize]) -> usize {
     hosts.iter().filter(|it| on.status(**it, "/readyz") == "200").count()
 }
 
-#[test]
-fn survives_loss_of_leaders_and_hosts() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform, 4) else { return };
-    on.spec(&ABC, "shutdown_delay = \"1s\"");
-    on.on.at.apply_until_clean();
+mod soak {
+    use super::*;
 
-    // The lease of a killed leader passes to another process, even though systemd restarts the killed one.
-    for component in CONTROLLERS {
-        let before = holder(&on, component).unwrap();
-        let host = leader(&on, component);
-        on.on.lab.ssh(host, &format!("systemctl kill -s KILL {component}-prod"));
-        let taken = || holder(&on, component).filter(|it| *it != before);
-        until_within(TAKEOVER, &format!("another {component} leads"), taken);
+    #[test]
+    fn survives_loss_of_leaders_and_hosts() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform, 4) else { return };
+        on.spec(&ABC, "shutdown_delay = \"1s\"");
+        on.on.at.apply_until_clean();
+
+        // The lease of a killed leader passes to another process, even though systemd restarts the killed one.
+        for component in CONTROLLERS {
+            let before = holder(&on, component).unwrap();
+            let host = leader(&on, component);
+            on.on.lab.ssh(host, &format!("systemctl kill -s KILL {component}-prod"));
+            let taken = || holder(&on, component).filter(|it| *it != before);
+            until_within(TAKEOVER, &format!("another {component} leads"), taken);
+        }
+
+        // The leader's host restarts last.
+        let last = leader(&on, "kube-controller-manager");
+        on.spec(&ABC, "shutdown_delay = \"2s\"");
+        on.on.at.apply_until_clean();
+        let mut order = [0, 1, 2];
+        order.sort_by_key(|it| started(&on, *it));
+        assert_eq!(order[2], last, "{order:?}");
+
+        // An interrupted apply finishes its step, and the next apply continues.
+        on.spec(&ABC, "shutdown_delay = \"3s\"");
+        let running = during(&on.on.at, "restart kube-apiserver");
+        interrupt(&running);
+        let ended = Run::new("apply", &running.end_within(LIMIT));
+        assert!(!ended.has("tainted"), "{}", ended.text);
+        assert!(2 <= ready(&on, &[0, 1, 2]), "more than one is away");
+        on.on.at.apply_until_clean();
+        assert_eq!(ready(&on, &[0, 1, 2]), 3);
+
+        // A lost host is replaced. Then its replacement is lost too, and is removed.
+        on.on.lab.cut_power(2);
+        on.spec(&ABD, "shutdown_delay = \"3s\"");
+        on.on.at.apply_until_clean();
+        assert_eq!(ready(&on, &[0, 1, 3]), 3);
+        on.on.lab.cut_power(3);
+        on.spec(&ABD[..2], "shutdown_delay = \"3s\"\n  lost_hosts = [\"d\"]");
+        on.on.at.apply_until_clean();
+        on.on.at.destroy();
     }
 
-    // The leader's host restarts last.
-    let last = leader(&on, "kube-controller-manager");
-    on.spec(&ABC, "shutdown_delay = \"2s\"");
-    on.on.at.apply_until_clean();
-    let mut order = [0, 1, 2];
-    order.sort_by_key(|it| started(&on, *it));
-    assert_eq!(order[2], last, "{order:?}");
-
-    // An interrupted apply finishes its step, and the next apply continues.
-    on.spec(&ABC, "shutdown_delay = \"3s\"");
-    let running = during(&on.on.at, "restart kube-apiserver");
-    interrupt(&running);
-    let ended = Run::new("apply", &running.end_within(LIMIT));
-    assert!(!ended.has("tainted"), "{}", ended.text);
-    assert!(2 <= ready(&on, &[0, 1, 2]), "more than one is away");
-    on.on.at.apply_until_clean();
-    assert_eq!(ready(&on, &[0, 1, 2]), 3);
-
-    // A lost host is replaced. Then its replacement is lost too, and is removed.
-    on.on.lab.cut_power(2);
-    on.spec(&ABD, "shutdown_delay = \"3s\"");
-    on.on.at.apply_until_clean();
-    assert_eq!(ready(&on, &[0, 1, 3]), 3);
-    on.on.lab.cut_power(3);
-    on.spec(&ABD[..2], "shutdown_delay = \"3s\"\n  lost_hosts = [\"d\"]");
-    on.on.at.apply_until_clean();
-    on.on.at.destroy();
-}
-
-/// Kills the provider after each of the first 30 steps of every operation.
-#[test]
-#[ignore = "minutes; `make soak` runs it"]
-fn survives_killed_providers() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform, 4) else { return };
-    let kills = Kills { chosen: |run| run < 30, limit: Duration::from_mins(6), max_runs: 60 };
-    let operations: [(&[(&str, usize)], &str); 4] = [
-        (&ABC, "shutdown_delay = \"1s\""),
-        (&ABC, "shutdown_delay = \"2s\""),
-        (&ABD, "shutdown_delay = \"2s\""),
-        (&ABD, "shutdown_delay = \"2s\"\n  certificates = { extra_sans = [\"vip.example.test\"] }"),
-    ];
-    for (nodes, more) in operations {
-        on.spec(nodes, more);
-        let killed = killed_after_steps(&on.on.at, &[], &kills);
-        eprintln!("{killed} providers were killed: {more}");
-        assert!(1 <= killed);
-        on.on.at.plan_is_empty();
+    /// Kills the provider after each of the first 30 steps of every operation.
+    #[test]
+    fn survives_killed_providers() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform, 4) else { return };
+        let kills = Kills { chosen: |run| run < 30, limit: Duration::from_mins(6), max_runs: 60 };
+        let operations: [(&[(&str, usize)], &str); 4] = [
+            (&ABC, "shutdown_delay = \"1s\""),
+            (&ABC, "shutdown_delay = \"2s\""),
+            (&ABD, "shutdown_delay = \"2s\""),
+            (
+                &ABD,
+                "shutdown_delay = \"2s\"\n  certificates = { extra_sans = [\"vip.example.test\"] }",
+            ),
+        ];
+        for (nodes, more) in operations {
+            on.spec(nodes, more);
+            let killed = killed_after_steps(&on.on.at, &[], &kills);
+            eprintln!("{killed} providers were killed: {more}");
+            assert!(1 <= killed);
+            on.on.at.plan_is_empty();
+        }
+        assert!(1 <= killed_after_steps(&on.on.at, &["-destroy"], &kills));
     }
-    assert!(1 <= killed_after_steps(&on.on.at, &["-destroy"], &kills));
 }

@@ -7,11 +7,11 @@ use std::time::Instant;
 use harness::bind::Bind;
 use harness::engine::Engine;
 use harness::lab::Lab;
-use harness::lab::control_plane::{PREVIOUS, VERSION};
 use harness::lab::endpoint::EndpointEnv;
 use harness::load::Load;
 use harness::processes::until_within;
 use harness::published::Published;
+use harness::versions::{KUBERNETES, KUBERNETES_PREVIOUS_MINOR};
 use serde_json::json;
 
 use crate::etcd::client::Client;
@@ -46,99 +46,102 @@ impl Timeline<'_> {
     }
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn keeps_every_acknowledged_write() {
-    let (Some(lab), Some(bind)) = (Lab::with_hosts(5), Bind::start()) else { return };
-    let on = EndpointEnv::on(lab, Engine::Terraform);
-    let mut example = ssh(&on, &bind);
-    on.control_plane.offer(PREVIOUS);
-    example.variables.insert("kubernetes_version", PREVIOUS.to_owned());
-    let before = ALL.map(|it| on.lab().hosts[it].own_files());
-    let began = Instant::now();
-    example.apply_until_clean();
-    let up = began.elapsed();
-    let began = Instant::now();
-    example.plan_is_empty();
-    let plan = began.elapsed();
+mod soak {
+    use super::*;
 
-    let client = Client::start(&on.control_plane.on, &ALL);
-    let load = Load::start(on.to(), &on.caller());
-    load.runs_on();
-    let mut timeline = Timeline { client, load: &load, rows: Vec::new() };
-    timeline.during("nothing happens", || load.runs_on());
-    let three = ["a", "b", "c"];
-    let other = ["a", "b", "lb1"];
-    members(&mut example, &["a", "b", "c", "lb1", "lb2"]);
-    timeline.during("from three to five", || drop(example.apply_until_clean()));
-    members(&mut example, &three);
-    timeline.during("from five to three", || drop(example.apply_until_clean()));
+    #[test]
+    fn keeps_every_acknowledged_write() {
+        let (Some(lab), Some(bind)) = (Lab::with_hosts(5), Bind::start()) else { return };
+        let on = EndpointEnv::on(lab, Engine::Terraform);
+        let mut example = ssh(&on, &bind);
+        on.control_plane.offer(KUBERNETES_PREVIOUS_MINOR);
+        example.variables.insert("kubernetes_version", KUBERNETES_PREVIOUS_MINOR.to_owned());
+        let before = ALL.map(|it| on.lab().hosts[it].own_files());
+        let began = Instant::now();
+        example.apply_until_clean();
+        let up = began.elapsed();
+        let began = Instant::now();
+        example.plan_is_empty();
+        let plan = began.elapsed();
 
-    timeline.during("the power of c is cut", || {
-        on.lab().cut_power(2);
+        let client = Client::start(&on.control_plane.on, &ALL);
+        let load = Load::start(on.to(), &on.caller());
         load.runs_on();
-    });
-    members(&mut example, &other);
-    timeline.during("lb1 takes its place", || drop(example.apply_until_clean()));
-    assert!(on.control_plane.on.members(0).contains_key("lb1"));
-    on.lab().rebuild(2);
-    members(&mut example, &three);
-    timeline.during("c is another machine, and Terraform is killed", || {
-        let apply = example.command_on_state("apply", &["-auto-approve"]);
-        let running = during_command(&on.control_plane.on.at, apply, "learner");
-        kill_engine(&running);
-        assert!(!running.end_within(LIMIT).status.success());
-    });
-    timeline.during("the next apply continues", || {
-        // The agents of the killed apply hold their locks for at most 30 s.
-        until_within(LIMIT, "an apply", || {
-            let run = example.run_on_state("apply", &["-auto-approve"]);
-            (!run.has("another run holds the lock")).then(|| drop(run.succeeds()))
+        let mut timeline = Timeline { client, load: &load, rows: Vec::new() };
+        timeline.during("nothing happens", || load.runs_on());
+        let three = ["a", "b", "c"];
+        let other = ["a", "b", "lb1"];
+        members(&mut example, &["a", "b", "c", "lb1", "lb2"]);
+        timeline.during("from three to five", || drop(example.apply_until_clean()));
+        members(&mut example, &three);
+        timeline.during("from five to three", || drop(example.apply_until_clean()));
+
+        timeline.during("the power of c is cut", || {
+            on.lab().cut_power(2);
+            load.runs_on();
         });
-        example.plan_is_empty();
-    });
-    assert!(on.control_plane.on.members(0).contains_key("c"));
+        members(&mut example, &other);
+        timeline.during("lb1 takes its place", || drop(example.apply_until_clean()));
+        assert!(on.control_plane.on.members(0).contains_key("lb1"));
+        on.lab().rebuild(2);
+        members(&mut example, &three);
+        timeline.during("c is another machine, and Terraform is killed", || {
+            let apply = example.command_on_state("apply", &["-auto-approve"]);
+            let running = during_command(&on.control_plane.on.at, apply, "learner");
+            kill_engine(&running);
+            assert!(!running.end_within(LIMIT).status.success());
+        });
+        timeline.during("the next apply continues", || {
+            // The agents of the killed apply hold their locks for at most 30 s.
+            until_within(LIMIT, "an apply", || {
+                let run = example.run_on_state("apply", &["-auto-approve"]);
+                (!run.has("another run holds the lock")).then(|| drop(run.succeeds()))
+            });
+            example.plan_is_empty();
+        });
+        assert!(on.control_plane.on.members(0).contains_key("c"));
 
-    let holder = on.holder(&BALANCERS);
-    let standby = BALANCERS.into_iter().find(|it| *it != holder).unwrap();
-    timeline.during("the power of the active balancer is cut", || {
-        on.lab().cut_power(holder);
-        assert_eq!(on.holder(&[standby]), standby);
-    });
-    timeline.during("it comes back", || {
-        on.lab().start(holder);
-        example.plan_is_empty();
-    });
+        let holder = on.holder(&BALANCERS);
+        let standby = BALANCERS.into_iter().find(|it| *it != holder).unwrap();
+        timeline.during("the power of the active balancer is cut", || {
+            on.lab().cut_power(holder);
+            assert_eq!(on.holder(&[standby]), standby);
+        });
+        timeline.during("it comes back", || {
+            on.lab().start(holder);
+            example.plan_is_empty();
+        });
 
-    on.control_plane.offer(VERSION);
-    example.variables.insert("kubernetes_version", VERSION.to_owned());
-    timeline.during("Kubernetes goes to the next minor", || {
-        example.apply_until_clean().prints("restart kube-apiserver on");
-    });
-    for host in [0, 1, 2] {
-        let started = on.control_plane.shown(host, "kube-apiserver", "ExecStart");
-        assert!(started.contains(&format!("/{VERSION}/")), "{started}");
-        assert_eq!(on.control_plane.status(host, "/readyz"), "200");
-    }
+        on.control_plane.offer(KUBERNETES.as_str());
+        example.variables.insert("kubernetes_version", KUBERNETES.to_string());
+        timeline.during("Kubernetes goes to the next minor", || {
+            example.apply_until_clean().prints("restart kube-apiserver on");
+        });
+        for host in [0, 1, 2] {
+            let started = on.control_plane.shown(host, "kube-apiserver", "ExecStart");
+            assert!(started.contains(&format!("/{KUBERNETES}/")), "{started}");
+            assert_eq!(on.control_plane.status(host, "/readyz"), "200");
+        }
 
-    // Stop writing first: writes that only the lost members have would be lost with them.
-    timeline.client.stop();
-    timeline.during("two of three machines are lost, what the third has is restored", || {
-        restore_from_survivor(&on, &mut example);
-    });
-    let Timeline { client, rows, .. } = timeline;
-    let rows = rows.join("\n");
-    drop(load);
-    let writes = client.end();
-    let began = Instant::now();
-    example.run_on_state("destroy", &["-auto-approve"]).succeeds();
-    let down = began.elapsed();
-    assert_eq!(bind.shows("api", "A"), "-");
-    eprintln!(
-        "up {up:?}, plan {plan:?}, down {down:?}, {writes} writes, all of them there\n{rows}"
-    );
-    for host in ALL {
-        leaves_what_is_documented(on.lab(), host, &before[host]);
+        // Stop writing first: writes that only the lost members have would be lost with them.
+        timeline.client.stop();
+        timeline.during("two of three machines are lost, what the third has is restored", || {
+            restore_from_survivor(&on, &mut example);
+        });
+        let Timeline { client, rows, .. } = timeline;
+        let rows = rows.join("\n");
+        drop(load);
+        let writes = client.end();
+        let began = Instant::now();
+        example.run_on_state("destroy", &["-auto-approve"]).succeeds();
+        let down = began.elapsed();
+        assert_eq!(bind.shows("api", "A"), "-");
+        eprintln!(
+            "up {up:?}, plan {plan:?}, down {down:?}, {writes} writes, all of them there\n{rows}"
+        );
+        for host in ALL {
+            leaves_what_is_documented(on.lab(), host, &before[host]);
+        }
     }
 }
 

@@ -82,33 +82,39 @@ impl Comparison {
     }
 }
 
-#[test]
-#[ignore = "measures; `make soak` runs it"]
-fn compares_haproxy_and_nginx() {
-    let Some(lab) = Lab::with_packages(7) else { return };
-    let addresses = [lab.virtual_ip(), format!("{}1", lab.virtual_ip().strip_suffix('0').unwrap())];
-    let comparison = Comparison { on: EndpointEnv::on(lab, Engine::Terraform), addresses };
-    comparison.on.spec("");
-    comparison.configure(CONNECT);
-    let (lab, [(_, first), (_, second), (_, third)]) = (comparison.on.lab(), SERVERS);
-    let systemctl = |host, command: &str| drop(lab.ssh(host, &format!("systemctl {command}")));
+mod soak {
+    use super::*;
 
-    comparison.measure("an API server is killed", || comparison.on.signal(first, Signal::KILL));
-    comparison.measure("an API server hangs", || comparison.on.signal(second, Signal::STOP));
-    comparison.on.signal(second, Signal::CONT);
-    comparison
-        .measure("an API server restarts", || systemctl(third, "restart kube-apiserver-prod"));
+    #[test]
+    fn compares_haproxy_and_nginx() {
+        let Some(lab) = Lab::with_packages(7) else { return };
+        let addresses =
+            [lab.virtual_ip(), format!("{}1", lab.virtual_ip().strip_suffix('0').unwrap())];
+        let comparison = Comparison { on: EndpointEnv::on(lab, Engine::Terraform), addresses };
+        comparison.on.spec("");
+        comparison.configure(CONNECT);
+        let (lab, [(_, first), (_, second), (_, third)]) = (comparison.on.lab(), SERVERS);
+        let systemctl = |host, command: &str| drop(lab.ssh(host, &format!("systemctl {command}")));
 
-    let signal = |name| move |unit: &str, host| systemctl(host, &format!("kill -s {name} {unit}"));
-    comparison.measure_holders("the proxy is killed", signal("KILL"), |_, _| ());
-    comparison.measure_holders("the proxy hangs", signal("STOP"), signal("CONT"));
-    comparison.measure_holders(
-        "its host loses power",
-        |_, host| lab.cut_power(host),
-        |_, host| lab.start(host),
-    );
+        comparison.measure("an API server is killed", || comparison.on.signal(first, Signal::KILL));
+        comparison.measure("an API server hangs", || comparison.on.signal(second, Signal::STOP));
+        comparison.on.signal(second, Signal::CONT);
+        comparison
+            .measure("an API server restarts", || systemctl(third, "restart kube-apiserver-prod"));
 
-    let laps = comparison
-        .measure("100 changes", || (1..=100).for_each(|more| comparison.configure(CONNECT + more)));
-    assert!(laps.iter().all(|it| it.failed * 1000 <= it.answered), "{laps:?}");
+        let signal =
+            |name| move |unit: &str, host| systemctl(host, &format!("kill -s {name} {unit}"));
+        comparison.measure_holders("the proxy is killed", signal("KILL"), |_, _| ());
+        comparison.measure_holders("the proxy hangs", signal("STOP"), signal("CONT"));
+        comparison.measure_holders(
+            "its host loses power",
+            |_, host| lab.cut_power(host),
+            |_, host| lab.start(host),
+        );
+
+        let laps = comparison.measure("100 changes", || {
+            (1..=100).for_each(|more| comparison.configure(CONNECT + more));
+        });
+        assert!(laps.iter().all(|it| it.failed * 1000 <= it.answered), "{laps:?}");
+    }
 }

@@ -51,43 +51,6 @@ pub(crate) fn members(of: &mut Published<'_>, names: &[&str]) {
     of.variables.insert("members", json!(names).to_string());
 }
 
-#[test]
-fn runs_ssh_example_on_five_hosts() {
-    let (Some(lab), Some(bind)) = (Lab::with_hosts(5), Bind::start()) else { return };
-    let on = EndpointEnv::on(lab, Engine::Tofu);
-    let mut example = ssh(&on, &bind);
-    let before = ALL.map(|it| on.lab().hosts[it].own_files());
-    let began = Instant::now();
-    example.apply_until_clean();
-    eprintln!("from bare hosts: {:?}", began.elapsed());
-    let virtual_ip = on.lab().virtual_ip();
-    assert_eq!(bind.shows("api", "A"), format!("30: {virtual_ip}"));
-
-    // The journal names the lock under which each binary was installed.
-    on.lab().ssh(0, "grep -r preinstall- /var/lib/ha-agent/journal | grep -q -e fetch -e take");
-
-    // Replace a host while clients write to etcd and call the API.
-    let client = Client::start(&on.control_plane.on, &ALL);
-    let load = Load::start(on.to(), &on.caller());
-    load.runs_on();
-    members(&mut example, &["a", "b", "lb1"]);
-    let began = Instant::now();
-    let lap = during(&load, "lb1 takes the place of c", || drop(example.apply_until_clean()));
-    assert!(lap.outage < 2 * FAILOVER, "{lap:?}");
-    assert!(on.control_plane.on.members(0).contains_key("lb1"));
-    eprintln!("{:?}: {:?}", began.elapsed(), client.lap());
-    drop(load);
-    eprintln!("{} writes", client.end());
-
-    let began = Instant::now();
-    example.run_on_state("destroy", &["-auto-approve"]).succeeds();
-    eprintln!("destroy: {:?}", began.elapsed());
-    assert_eq!(bind.shows("api", "A"), "-");
-    for host in ALL {
-        leaves_what_is_documented(on.lab(), host, &before[host]);
-    }
-}
-
 /// Asserts that a destroy has left only the files that the hosts guide lists, and no running service.
 #[track_caller]
 pub(crate) fn leaves_what_is_documented(lab: &Lab, host: usize, before: &BTreeSet<String>) {
@@ -160,16 +123,6 @@ fn replaces_dead_host_on(suite: &'static str) {
     }
 }
 
-#[test]
-fn replaces_dead_host_on_debian_11() {
-    replaces_dead_host_on("bullseye");
-}
-
-#[test]
-fn replaces_dead_host_on_debian_13() {
-    replaces_dead_host_on("trixie");
-}
-
 /// Tests a longer lifecycle under load: the failed host returns before it is replaced, and Nginx replaces HAProxy.
 fn runs_stacked_example_on(suite: &'static str, engine: Engine) {
     let Some(lab) = Lab::with_packages_of(suite, 4) else { return };
@@ -193,27 +146,78 @@ fn runs_stacked_example_on(suite: &'static str, engine: Engine) {
     example.run_on_state("destroy", &["-auto-approve"]).succeeds();
 }
 
-#[test]
-fn runs_stacked_example_on_debian_11() {
-    runs_stacked_example_on("bullseye", Engine::Tofu);
-}
+mod soak {
+    use super::*;
 
-#[test]
-fn runs_stacked_example_on_debian_12() {
-    runs_stacked_example_on("bookworm", Engine::Terraform);
-}
+    #[test]
+    fn runs_ssh_example_on_five_hosts() {
+        let (Some(lab), Some(bind)) = (Lab::with_hosts(5), Bind::start()) else { return };
+        let on = EndpointEnv::on(lab, Engine::Tofu);
+        let mut example = ssh(&on, &bind);
+        let before = ALL.map(|it| on.lab().hosts[it].own_files());
+        let began = Instant::now();
+        example.apply_until_clean();
+        eprintln!("from bare hosts: {:?}", began.elapsed());
+        let virtual_ip = on.lab().virtual_ip();
+        assert_eq!(bind.shows("api", "A"), format!("30: {virtual_ip}"));
 
-#[test]
-fn runs_stacked_example_on_debian_13() {
-    runs_stacked_example_on("trixie", Engine::Tofu);
-}
+        // The journal names the lock under which each binary was installed.
+        on.lab().ssh(0, "grep -r preinstall- /var/lib/ha-agent/journal | grep -q -e fetch -e take");
 
-#[test]
-fn runs_stacked_example_on_ubuntu_24_04() {
-    runs_stacked_example_on("noble", Engine::Terraform);
-}
+        // Replace a host while clients write to etcd and call the API.
+        let client = Client::start(&on.control_plane.on, &ALL);
+        let load = Load::start(on.to(), &on.caller());
+        load.runs_on();
+        members(&mut example, &["a", "b", "lb1"]);
+        let began = Instant::now();
+        let lap = during(&load, "lb1 takes the place of c", || drop(example.apply_until_clean()));
+        assert!(lap.outage < 2 * FAILOVER, "{lap:?}");
+        assert!(on.control_plane.on.members(0).contains_key("lb1"));
+        eprintln!("{:?}: {:?}", began.elapsed(), client.lap());
+        drop(load);
+        eprintln!("{} writes", client.end());
 
-#[test]
-fn runs_stacked_example_on_debian_testing() {
-    runs_stacked_example_on("forky", Engine::Terraform);
+        let began = Instant::now();
+        example.run_on_state("destroy", &["-auto-approve"]).succeeds();
+        eprintln!("destroy: {:?}", began.elapsed());
+        assert_eq!(bind.shows("api", "A"), "-");
+        for host in ALL {
+            leaves_what_is_documented(on.lab(), host, &before[host]);
+        }
+    }
+
+    #[test]
+    fn replaces_dead_host_on_debian_11() {
+        replaces_dead_host_on("bullseye");
+    }
+
+    #[test]
+    fn replaces_dead_host_on_debian_13() {
+        replaces_dead_host_on("trixie");
+    }
+
+    #[test]
+    fn runs_stacked_example_on_debian_11() {
+        runs_stacked_example_on("bullseye", Engine::Tofu);
+    }
+
+    #[test]
+    fn runs_stacked_example_on_debian_12() {
+        runs_stacked_example_on("bookworm", Engine::Terraform);
+    }
+
+    #[test]
+    fn runs_stacked_example_on_debian_13() {
+        runs_stacked_example_on("trixie", Engine::Tofu);
+    }
+
+    #[test]
+    fn runs_stacked_example_on_ubuntu_24_04() {
+        runs_stacked_example_on("noble", Engine::Terraform);
+    }
+
+    #[test]
+    fn runs_stacked_example_on_debian_testing() {
+        runs_stacked_example_on("forky", Engine::Terraform);
+    }
 }

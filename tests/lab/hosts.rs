@@ -39,141 +39,9 @@ fn ends_within(bound: Duration, session: &mut Child) -> bool {
 
 const SOON: Duration = Duration::from_secs(2);
 
-#[test]
-fn starts_five_hosts_in_time() {
-    let began = Instant::now();
-    let Some(lab) = Lab::with_hosts(5) else { return };
-    let took = began.elapsed();
-    eprintln!("five hosts answered after {took:?}");
-    assert!(took < Duration::from_mins(1), "{took:?}");
-
-    let mut identities: Vec<_> = (0..5).map(|it| lab.ssh(it, "cat /etc/machine-id")).collect();
-    for host in 0..5 {
-        assert_eq!(lab.ssh(host, "systemctl is-system-running --wait").trim(), "running");
-        assert_eq!(lab.ssh(host, "hostname").trim(), format!("h{host}"));
-        assert_eq!(lab.ssh(host, "which haproxy keepalived").lines().count(), 2);
-        assert!(pings(&lab, host, (host + 1) % 5));
-    }
-    identities.sort();
-    identities.dedup();
-    assert_eq!(identities.len(), 5);
-
-    let memory: u64 = (0..5).map(|it| lab.memory(it)).sum();
-    eprintln!("their processes have {} MiB of their own", memory / 1024);
-}
-
-#[test]
-fn requires_password_of_one_sudo_user() {
-    let Some(lab) = Lab::with_plain_hosts(1) else { return };
-    let try_as = |user, command: &str| lab.ssh_as(user, 0, command);
-
-    assert_eq!(String::from_utf8_lossy(&try_as("ops", "sudo -n id -u").stdout), "0\n");
-    assert!(text(&try_as("opspw", "sudo -n id -u")).contains("a password is required"));
-    let reported = try_as("opspw", &format!("{ECHO_PASSWORD} | sudo -S -p '' id -u"));
-    assert_eq!(String::from_utf8_lossy(&reported.stdout), "0\n");
-    assert!(!try_as("ops", "which haproxy").status.success());
-}
-
 /// A service that creates a file when it is stopped cleanly.
 const WITNESS: &str = "systemd-run --quiet --unit=witness --property='ExecStop=touch /root/stopped' sleep infinity; \
                        touch /root/before; sync";
-
-#[test]
-fn powers_off_at_once() {
-    let Some(lab) = Lab::with_plain_hosts(2) else { return };
-    lab.ssh(0, WITNESS);
-    let mut session = session(&lab, 0);
-
-    lab.cut_power(0);
-    assert!(!ends_within(SOON, &mut session), "the connection was closed");
-    assert!(!pings(&lab, 1, 0));
-    assert!(!lab.is_reachable(0));
-    assert!(lab.is_reachable(1));
-    assert!(ends_within(Duration::from_secs(20), &mut session), "keepalive should notice");
-
-    lab.start(0);
-    assert_eq!(lab.ssh(0, "ls /root").trim(), "before");
-    assert!(pings(&lab, 1, 0));
-}
-
-#[test]
-fn stops_services_on_shutdown() {
-    let Some(lab) = Lab::with_plain_hosts(2) else { return };
-    lab.ssh(0, WITNESS);
-    let mut session = session(&lab, 0);
-
-    lab.shut_down(0);
-    assert!(ends_within(SOON, &mut session), "an orderly end closes connections");
-    assert!(!lab.is_reachable(0));
-    assert!(!pings(&lab, 1, 0));
-
-    lab.start(0);
-    assert_eq!(lab.ssh(0, "ls /root"), "before\nstopped\n");
-}
-
-#[test]
-fn reboots_host() {
-    let Some(lab) = Lab::with_plain_hosts(1) else { return };
-    let (before, identity) = (lab.boot_id(0), lab.ssh(0, "cat /etc/machine-id"));
-    lab.reboot(0);
-    assert_ne!(lab.boot_id(0), before);
-    assert_eq!(lab.ssh(0, "cat /etc/machine-id"), identity);
-}
-
-#[test]
-fn isolates_host() {
-    let Some(lab) = Lab::with_plain_hosts(3) else { return };
-    let mut session = session(&lab, 0);
-
-    lab.isolate(0);
-    assert!(!ends_within(SOON, &mut session), "the connection was closed");
-    let refused = lab.ssh_as("root", 0, "true");
-    assert!(text(&refused).contains("timed out"), "{}", text(&refused));
-    assert!(!pings(&lab, 1, 0));
-    assert!(pings(&lab, 1, 2));
-    assert!(lab.is_reachable(1) && lab.is_reachable(2));
-
-    lab.heal();
-    assert!(lab.is_reachable(0));
-    assert!(pings(&lab, 0, 2));
-}
-
-#[test]
-fn keeps_isolation_after_power_loss() {
-    let Some(lab) = Lab::with_plain_hosts(1) else { return };
-    lab.isolate(0);
-    lab.cut_power(0);
-    lab.hosts[0].start(&lab.layout);
-    assert!(!within(Duration::from_secs(8), || lab.is_reachable(0)));
-    lab.heal();
-    lab.answers(0).unwrap();
-}
-
-#[test]
-fn reboots_isolated_host() {
-    let Some(lab) = Lab::with_plain_hosts(1) else { return };
-    let before = lab.boot_id(0);
-    let mut session = session(&lab, 0);
-    lab.ssh(0, "systemd-run --quiet sh -c 'sleep 1; systemctl reboot'");
-    lab.isolate(0);
-    assert!(!ends_within(2 * SOON, &mut session), "the connection was closed");
-    lab.heal();
-    lab.answers(0).unwrap();
-    assert_ne!(lab.boot_id(0), before);
-}
-
-#[test]
-fn partitions_groups() {
-    let Some(lab) = Lab::with_plain_hosts(3) else { return };
-    lab.partition(&[0], &[1, 2]);
-    assert!(!pings(&lab, 0, 1));
-    assert!(!pings(&lab, 2, 0));
-    assert!(pings(&lab, 1, 2));
-    assert!((0..3).all(|it| lab.is_reachable(it)));
-    lab.heal();
-    // The ARP lookup of the first ping lasts three seconds. A ping in its last second waits for that lookup, and fails with it.
-    assert!(within(Duration::from_secs(5), || pings(&lab, 0, 1)));
-}
 
 /// Returns the number of echo requests that the host has received since it booted.
 fn echo_requests(lab: &Lab, host: usize) -> u32 {
@@ -181,112 +49,6 @@ fn echo_requests(lab: &Lab, host: usize) -> u32 {
     let (names, values) = both.trim().split_once('\n').unwrap();
     let at = names.split(' ').position(|it| it == "InEchos").unwrap();
     values.split(' ').nth(at).unwrap().parse().unwrap()
-}
-
-#[test]
-fn blocks_one_direction() {
-    let Some(lab) = Lab::with_plain_hosts(2) else { return };
-    // Fill both ARP caches, so that sending a request needs no reply.
-    assert!(pings(&lab, 0, 1) && pings(&lab, 1, 0));
-    let before = (echo_requests(&lab, 0), echo_requests(&lab, 1));
-
-    lab.block(End::Host(0), End::Host(1));
-    assert!(!pings(&lab, 0, 1));
-    assert!(!pings(&lab, 1, 0));
-    let after = (echo_requests(&lab, 0), echo_requests(&lab, 1));
-    assert_eq!((after.0 - before.0, after.1 - before.1), (1, 0));
-
-    lab.heal();
-    lab.block(End::Here, End::Host(0));
-    assert!(!lab.is_reachable(0));
-    assert!(pings(&lab, 1, 0));
-    lab.heal();
-    assert!(lab.is_reachable(0));
-}
-
-#[test]
-fn drops_packets() {
-    let Some(lab) = Lab::with_plain_hosts(2) else { return };
-    // Fill both ARP caches: a lost ARP request would also drop the echo requests queued behind it.
-    assert!(pings(&lab, 0, 1) && pings(&lab, 1, 0));
-    lab.lose(30, End::Host(0), End::Host(1));
-    let ping = format!("ping -q -c 400 -i 0.004 -W 1 {} || true", lab.address(1));
-    let printed = lab.ssh(0, &ping);
-    let received: u32 =
-        printed.split(", ").nth(1).unwrap().split(' ').next().unwrap().parse().unwrap();
-    // 280 are expected; seven standard deviations to either side.
-    assert!((216..=344).contains(&received), "{printed}");
-}
-
-#[test]
-fn unplugs_host() {
-    let Some(lab) = Lab::with_plain_hosts(2) else { return };
-    let watch = "while [ $(cat /sys/class/net/host0/carrier) = 1 ]; do sleep 0.1; done; touch /root/unplugged";
-    lab.ssh(0, &format!("systemd-run --quiet sh -c '{watch}'"));
-    lab.unplug(0);
-    assert!(!lab.is_reachable(0));
-    assert!(!pings(&lab, 1, 0));
-    lab.plug(0);
-    lab.answers(0).unwrap();
-    lab.ssh(0, "test -e /root/unplugged");
-}
-
-#[test]
-fn freezes_host() {
-    let Some(lab) = Lab::with_plain_hosts(2) else { return };
-    lab.freeze(0);
-    let mut stream = TcpStream::connect((lab.address(0), 22)).unwrap();
-    stream.set_read_timeout(Some(SOON)).unwrap();
-    let mut banner = [0; 4];
-    let error = stream.read(&mut banner).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::WouldBlock);
-    assert!(!lab.is_reachable(0));
-    assert!(lab.is_reachable(1));
-    let greeting = format!("timeout 2 bash -c 'read -r line </dev/tcp/{}/22'", lab.address(0));
-    assert_eq!(lab.ssh_as("root", 1, &greeting).status.code(), Some(124));
-
-    lab.thaw(0);
-    stream.read_exact(&mut banner).unwrap();
-    assert_eq!(&banner, b"SSH-");
-    lab.answers(0).unwrap();
-}
-
-#[test]
-fn fills_disk() {
-    let Some(lab) = Lab::with_plain_hosts(1) else { return };
-    let write = "echo something >/var/lib/data/file";
-    lab.small_disk(0, "/var/lib/data", 8);
-    lab.ssh(0, write);
-    lab.fill(0, "/var/lib/data");
-    let full = lab.ssh_as("root", 0, "cat /etc/passwd >/var/lib/data/other");
-    assert!(text(&full).contains("No space left on device"), "{}", text(&full));
-    lab.ssh(0, "echo something >/var/lib/elsewhere");
-    lab.free(0, "/var/lib/data");
-    lab.ssh(0, write);
-    let parent = lab.ssh_as("root", 0, "mountpoint /var/lib");
-    assert!(!parent.status.success(), "only what was asked for is a file system");
-}
-
-#[test]
-fn rebuilds_host_as_other_machine() {
-    let Some(lab) = Lab::with_plain_hosts(2) else { return };
-    lab.ssh(0, "touch /root/before");
-    let observation = "cat /etc/machine-id /etc/ssh/ssh_host_ed25519_key.pub";
-    let (before, known) = (lab.ssh(0, observation), fs::read_to_string(lab.known_hosts()).unwrap());
-
-    lab.cut_power(0);
-    lab.rebuild(0);
-    let after = lab.ssh(0, observation);
-    for (old, new) in before.lines().zip(after.lines()) {
-        assert_ne!(old, new);
-    }
-    assert_eq!(lab.ssh(0, "hostname; ls /root").trim(), "h0");
-    assert!(pings(&lab, 1, 0));
-
-    fs::write(lab.known_hosts(), known).unwrap();
-    let refused = lab.ssh_as("root", 0, "true");
-    assert!(text(&refused).contains("Host key verification failed"), "{}", text(&refused));
-    assert!(lab.is_reachable(1));
 }
 
 /// Lists the mounts, links, processes, nftables tables and files that the lab with this name has on this machine.
@@ -409,5 +171,248 @@ fn offers_hosts_for_manual_use() {
             *has_power = gets_power;
         }
         std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+mod soak {
+    use super::*;
+
+    #[test]
+    fn starts_five_hosts_in_time() {
+        let began = Instant::now();
+        let Some(lab) = Lab::with_hosts(5) else { return };
+        let took = began.elapsed();
+        eprintln!("five hosts answered after {took:?}");
+        assert!(took < Duration::from_mins(1), "{took:?}");
+
+        let mut identities: Vec<_> = (0..5).map(|it| lab.ssh(it, "cat /etc/machine-id")).collect();
+        for host in 0..5 {
+            assert_eq!(lab.ssh(host, "systemctl is-system-running --wait").trim(), "running");
+            assert_eq!(lab.ssh(host, "hostname").trim(), format!("h{host}"));
+            assert_eq!(lab.ssh(host, "which haproxy keepalived").lines().count(), 2);
+            assert!(pings(&lab, host, (host + 1) % 5));
+        }
+        identities.sort();
+        identities.dedup();
+        assert_eq!(identities.len(), 5);
+
+        let memory: u64 = (0..5).map(|it| lab.memory(it)).sum();
+        eprintln!("their processes have {} MiB of their own", memory / 1024);
+    }
+
+    #[test]
+    fn requires_password_of_one_sudo_user() {
+        let Some(lab) = Lab::with_plain_hosts(1) else { return };
+        let try_as = |user, command: &str| lab.ssh_as(user, 0, command);
+
+        assert_eq!(String::from_utf8_lossy(&try_as("ops", "sudo -n id -u").stdout), "0\n");
+        assert!(text(&try_as("opspw", "sudo -n id -u")).contains("a password is required"));
+        let reported = try_as("opspw", &format!("{ECHO_PASSWORD} | sudo -S -p '' id -u"));
+        assert_eq!(String::from_utf8_lossy(&reported.stdout), "0\n");
+        assert!(!try_as("ops", "which haproxy").status.success());
+    }
+
+    #[test]
+    fn powers_off_at_once() {
+        let Some(lab) = Lab::with_plain_hosts(2) else { return };
+        lab.ssh(0, WITNESS);
+        let mut session = session(&lab, 0);
+
+        lab.cut_power(0);
+        assert!(!ends_within(SOON, &mut session), "the connection was closed");
+        assert!(!pings(&lab, 1, 0));
+        assert!(!lab.is_reachable(0));
+        assert!(lab.is_reachable(1));
+        assert!(ends_within(Duration::from_secs(20), &mut session), "keepalive should notice");
+
+        lab.start(0);
+        assert_eq!(lab.ssh(0, "ls /root").trim(), "before");
+        assert!(pings(&lab, 1, 0));
+    }
+
+    #[test]
+    fn stops_services_on_shutdown() {
+        let Some(lab) = Lab::with_plain_hosts(2) else { return };
+        lab.ssh(0, WITNESS);
+        let mut session = session(&lab, 0);
+
+        lab.shut_down(0);
+        assert!(ends_within(SOON, &mut session), "an orderly end closes connections");
+        assert!(!lab.is_reachable(0));
+        assert!(!pings(&lab, 1, 0));
+
+        lab.start(0);
+        assert_eq!(lab.ssh(0, "ls /root"), "before\nstopped\n");
+    }
+
+    #[test]
+    fn reboots_host() {
+        let Some(lab) = Lab::with_plain_hosts(1) else { return };
+        let (before, identity) = (lab.boot_id(0), lab.ssh(0, "cat /etc/machine-id"));
+        lab.reboot(0);
+        assert_ne!(lab.boot_id(0), before);
+        assert_eq!(lab.ssh(0, "cat /etc/machine-id"), identity);
+    }
+
+    #[test]
+    fn isolates_host() {
+        let Some(lab) = Lab::with_plain_hosts(3) else { return };
+        let mut session = session(&lab, 0);
+
+        lab.isolate(0);
+        assert!(!ends_within(SOON, &mut session), "the connection was closed");
+        let refused = lab.ssh_as("root", 0, "true");
+        assert!(text(&refused).contains("timed out"), "{}", text(&refused));
+        assert!(!pings(&lab, 1, 0));
+        assert!(pings(&lab, 1, 2));
+        assert!(lab.is_reachable(1) && lab.is_reachable(2));
+
+        lab.heal();
+        assert!(lab.is_reachable(0));
+        assert!(pings(&lab, 0, 2));
+    }
+
+    #[test]
+    fn keeps_isolation_after_power_loss() {
+        let Some(lab) = Lab::with_plain_hosts(1) else { return };
+        lab.isolate(0);
+        lab.cut_power(0);
+        lab.hosts[0].start(&lab.layout);
+        assert!(!within(Duration::from_secs(8), || lab.is_reachable(0)));
+        lab.heal();
+        lab.answers(0).unwrap();
+    }
+
+    #[test]
+    fn reboots_isolated_host() {
+        let Some(lab) = Lab::with_plain_hosts(1) else { return };
+        let before = lab.boot_id(0);
+        let mut session = session(&lab, 0);
+        lab.ssh(0, "systemd-run --quiet sh -c 'sleep 1; systemctl reboot'");
+        lab.isolate(0);
+        assert!(!ends_within(2 * SOON, &mut session), "the connection was closed");
+        lab.heal();
+        lab.answers(0).unwrap();
+        assert_ne!(lab.boot_id(0), before);
+    }
+
+    #[test]
+    fn partitions_groups() {
+        let Some(lab) = Lab::with_plain_hosts(3) else { return };
+        lab.partition(&[0], &[1, 2]);
+        assert!(!pings(&lab, 0, 1));
+        assert!(!pings(&lab, 2, 0));
+        assert!(pings(&lab, 1, 2));
+        assert!((0..3).all(|it| lab.is_reachable(it)));
+        lab.heal();
+        // The ARP lookup of the first ping lasts three seconds. A ping in its last second waits for that lookup, and fails with it.
+        assert!(within(Duration::from_secs(5), || pings(&lab, 0, 1)));
+    }
+
+    #[test]
+    fn blocks_one_direction() {
+        let Some(lab) = Lab::with_plain_hosts(2) else { return };
+        // Fill both ARP caches, so that sending a request needs no reply.
+        assert!(pings(&lab, 0, 1) && pings(&lab, 1, 0));
+        let before = (echo_requests(&lab, 0), echo_requests(&lab, 1));
+
+        lab.block(End::Host(0), End::Host(1));
+        assert!(!pings(&lab, 0, 1));
+        assert!(!pings(&lab, 1, 0));
+        let after = (echo_requests(&lab, 0), echo_requests(&lab, 1));
+        assert_eq!((after.0 - before.0, after.1 - before.1), (1, 0));
+
+        lab.heal();
+        lab.block(End::Here, End::Host(0));
+        assert!(!lab.is_reachable(0));
+        assert!(pings(&lab, 1, 0));
+        lab.heal();
+        assert!(lab.is_reachable(0));
+    }
+
+    #[test]
+    fn drops_packets() {
+        let Some(lab) = Lab::with_plain_hosts(2) else { return };
+        // Fill both ARP caches: a lost ARP request would also drop the echo requests queued behind it.
+        assert!(pings(&lab, 0, 1) && pings(&lab, 1, 0));
+        lab.lose(30, End::Host(0), End::Host(1));
+        let ping = format!("ping -q -c 400 -i 0.004 -W 1 {} || true", lab.address(1));
+        let printed = lab.ssh(0, &ping);
+        let received: u32 =
+            printed.split(", ").nth(1).unwrap().split(' ').next().unwrap().parse().unwrap();
+        // 280 are expected; seven standard deviations to either side.
+        assert!((216..=344).contains(&received), "{printed}");
+    }
+
+    #[test]
+    fn unplugs_host() {
+        let Some(lab) = Lab::with_plain_hosts(2) else { return };
+        let watch = "while [ $(cat /sys/class/net/host0/carrier) = 1 ]; do sleep 0.1; done; touch /root/unplugged";
+        lab.ssh(0, &format!("systemd-run --quiet sh -c '{watch}'"));
+        lab.unplug(0);
+        assert!(!lab.is_reachable(0));
+        assert!(!pings(&lab, 1, 0));
+        lab.plug(0);
+        lab.answers(0).unwrap();
+        lab.ssh(0, "test -e /root/unplugged");
+    }
+
+    #[test]
+    fn freezes_host() {
+        let Some(lab) = Lab::with_plain_hosts(2) else { return };
+        lab.freeze(0);
+        let mut stream = TcpStream::connect((lab.address(0), 22)).unwrap();
+        stream.set_read_timeout(Some(SOON)).unwrap();
+        let mut banner = [0; 4];
+        let error = stream.read(&mut banner).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::WouldBlock);
+        assert!(!lab.is_reachable(0));
+        assert!(lab.is_reachable(1));
+        let greeting = format!("timeout 2 bash -c 'read -r line </dev/tcp/{}/22'", lab.address(0));
+        assert_eq!(lab.ssh_as("root", 1, &greeting).status.code(), Some(124));
+
+        lab.thaw(0);
+        stream.read_exact(&mut banner).unwrap();
+        assert_eq!(&banner, b"SSH-");
+        lab.answers(0).unwrap();
+    }
+
+    #[test]
+    fn fills_disk() {
+        let Some(lab) = Lab::with_plain_hosts(1) else { return };
+        let write = "echo something >/var/lib/data/file";
+        lab.small_disk(0, "/var/lib/data", 8);
+        lab.ssh(0, write);
+        lab.fill(0, "/var/lib/data");
+        let full = lab.ssh_as("root", 0, "cat /etc/passwd >/var/lib/data/other");
+        assert!(text(&full).contains("No space left on device"), "{}", text(&full));
+        lab.ssh(0, "echo something >/var/lib/elsewhere");
+        lab.free(0, "/var/lib/data");
+        lab.ssh(0, write);
+        let parent = lab.ssh_as("root", 0, "mountpoint /var/lib");
+        assert!(!parent.status.success(), "only what was asked for is a file system");
+    }
+
+    #[test]
+    fn rebuilds_host_as_other_machine() {
+        let Some(lab) = Lab::with_plain_hosts(2) else { return };
+        lab.ssh(0, "touch /root/before");
+        let observation = "cat /etc/machine-id /etc/ssh/ssh_host_ed25519_key.pub";
+        let (before, known) =
+            (lab.ssh(0, observation), fs::read_to_string(lab.known_hosts()).unwrap());
+
+        lab.cut_power(0);
+        lab.rebuild(0);
+        let after = lab.ssh(0, observation);
+        for (old, new) in before.lines().zip(after.lines()) {
+            assert_ne!(old, new);
+        }
+        assert_eq!(lab.ssh(0, "hostname; ls /root").trim(), "h0");
+        assert!(pings(&lab, 1, 0));
+
+        fs::write(lab.known_hosts(), known).unwrap();
+        let refused = lab.ssh_as("root", 0, "true");
+        assert!(text(&refused).contains("Host key verification failed"), "{}", text(&refused));
+        assert!(lab.is_reachable(1));
     }
 }

@@ -52,44 +52,50 @@ fn stall(on: &ControlPlaneEnv, what: &str, fault: impl FnOnce(usize) + Send) -> 
     took
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn hands_over_leases_of_living_host() {
-    let Some(on) = &ControlPlaneEnv::new(Engine::Tofu, 3) else { return };
-    on.spec(&[("a", NODES[0]), ("b", NODES[1])], "");
-    on.on.at.apply();
+mod soak {
+    use super::*;
 
-    settle(on);
-    let before = CONTROLLERS.map(|component| holder(on, component));
-    for action in ["STOP", "CONT"] {
-        for host in NODES {
-            signal(on, host, "kube-apiserver", action);
-        }
-        sleep(Duration::from_secs(4));
-    }
-    assert_eq!(CONTROLLERS.map(|it| holder(on, it)), before, "a common pause moves no lease");
+    #[test]
+    fn hands_over_leases_of_living_host() {
+        let Some(on) = &ControlPlaneEnv::new(Engine::Tofu, 3) else { return };
+        on.spec(&[("a", NODES[0]), ("b", NODES[1])], "");
+        on.on.at.apply();
 
-    let pause = "systemctl kill -s STOP kube-apiserver-prod; sleep 2.2; systemctl kill -s CONT kube-apiserver-prod";
-    on.on.lab.ssh(leader(on, CONTROLLERS[0]), pause);
-    settle(on);
-    assert_eq!(CONTROLLERS.map(|it| holder(on, it)), before, "a short pause moves no lease");
-
-    let frozen =
-        stall(on, "the API server is frozen", |host| signal(on, host, "kube-apiserver", "STOP"));
-    for host in NODES {
-        signal(on, host, "kube-apiserver", "CONT");
-    }
-    let stalls = [
-        frozen,
-        stall(on, "the API server is killed", |host| signal(on, host, "kube-apiserver", "KILL")),
-        stall(on, "the controllers are killed", |host| {
-            for component in CONTROLLERS {
-                signal(on, host, component, "KILL");
+        settle(on);
+        let before = CONTROLLERS.map(|component| holder(on, component));
+        for action in ["STOP", "CONT"] {
+            for host in NODES {
+                signal(on, host, "kube-apiserver", action);
             }
-        }),
-        stall(on, "the host reboots", |host| on.on.lab.reboot(host)),
-    ];
-    assert!(stalls.iter().all(|it| *it < HANDOVER), "{stalls:?}");
-    settle(on);
-    on.on.at.plan_is_empty();
+            sleep(Duration::from_secs(4));
+        }
+        assert_eq!(CONTROLLERS.map(|it| holder(on, it)), before, "a common pause moves no lease");
+
+        let pause = "systemctl kill -s STOP kube-apiserver-prod; sleep 2.2; systemctl kill -s CONT kube-apiserver-prod";
+        on.on.lab.ssh(leader(on, CONTROLLERS[0]), pause);
+        settle(on);
+        assert_eq!(CONTROLLERS.map(|it| holder(on, it)), before, "a short pause moves no lease");
+
+        let frozen = stall(on, "the API server is frozen", |host| {
+            signal(on, host, "kube-apiserver", "STOP");
+        });
+        for host in NODES {
+            signal(on, host, "kube-apiserver", "CONT");
+        }
+        let stalls = [
+            frozen,
+            stall(on, "the API server is killed", |host| {
+                signal(on, host, "kube-apiserver", "KILL");
+            }),
+            stall(on, "the controllers are killed", |host| {
+                for component in CONTROLLERS {
+                    signal(on, host, component, "KILL");
+                }
+            }),
+            stall(on, "the host reboots", |host| on.on.lab.reboot(host)),
+        ];
+        assert!(stalls.iter().all(|it| *it < HANDOVER), "{stalls:?}");
+        settle(on);
+        on.on.at.plan_is_empty();
+    }
 }

@@ -7,9 +7,9 @@ mod provisioners;
 use std::fs;
 
 use harness::engine::Engine;
-use harness::lab::cluster::{Cluster, VERSION as ETCD};
-use harness::lab::control_plane::VERSION;
+use harness::lab::cluster::Cluster;
 use harness::paths;
+use harness::versions::{ETCD, KUBERNETES};
 
 use self::provisioners::{MACHINES, with_machines};
 use crate::etcd::client::Client;
@@ -89,7 +89,7 @@ module "cluster" {{
 
   name               = "prod"
   etcd_version       = "{ETCD}"
-  kubernetes_version = "{VERSION}"
+  kubernetes_version = "{KUBERNETES}"
   endpoint           = local.endpoint
 
   hosts = {{ for key, it in terraform_data.machine : key => {{ address = it.output, instance_id = it.id }} }}
@@ -179,14 +179,16 @@ fn manages_its_machines(engine: Engine, has_nodes: bool) {
     with_machines(&on, || replace_and_rotate(&on, has_nodes));
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn replaces_machines_and_rotates_ca_in_terraform() {
-    manages_its_machines(Engine::Terraform, false);
-}
+mod soak {
+    use super::*;
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn replaces_nodes_and_rotates_ca_in_tofu() {
-    manages_its_machines(Engine::Tofu, true);
+    #[test]
+    fn replaces_machines_and_rotates_ca_in_terraform() {
+        manages_its_machines(Engine::Terraform, false);
+    }
+
+    #[test]
+    fn replaces_nodes_and_rotates_ca_in_tofu() {
+        manages_its_machines(Engine::Tofu, true);
+    }
 }

@@ -10,20 +10,21 @@ fn assert_holds(proxy: Proxy, is_chosen: fn(&Cell) -> bool) {
     assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
-#[test]
-#[ignore = "half an hour: run by `make soak`"]
-fn survives_faults_of_hosts_with_role() {
-    assert_holds(Proxy::Haproxy, |cell| cell.has_role);
-}
+mod soak {
+    use super::*;
 
-#[test]
-#[ignore = "half an hour: run by `make soak`"]
-fn survives_faults_of_hosts_without_role() {
-    assert_holds(Proxy::Haproxy, |cell| !cell.has_role);
-}
+    #[test]
+    fn survives_faults_of_hosts_with_role() {
+        assert_holds(Proxy::Haproxy, |cell| cell.has_role);
+    }
 
-#[test]
-#[ignore = "half an hour: run by `make soak`"]
-fn survives_faults_with_nginx() {
-    assert_holds(Proxy::Nginx, |_| true);
+    #[test]
+    fn survives_faults_of_hosts_without_role() {
+        assert_holds(Proxy::Haproxy, |cell| !cell.has_role);
+    }
+
+    #[test]
+    fn survives_faults_with_nginx() {
+        assert_holds(Proxy::Nginx, |_| true);
+    }
 }

@@ -7,13 +7,13 @@ use std::{fs, thread};
 
 use harness::engine::Engine;
 use harness::lab::Lab;
-use harness::lab::control_plane::VERSION;
 use harness::lab::endpoint::EndpointEnv;
 use harness::lab::kubeadm::{Kubeadm, install};
 use harness::lab::migration::Operator;
 use harness::lab::stacked::{BACKUP, RESTORE};
 use harness::paths::repository;
 use harness::processes::until_within;
+use harness::versions::KUBERNETES;
 use harness::workspace::Workspace;
 use serde_json::{Value, json};
 
@@ -84,7 +84,7 @@ impl<'a> Migration<'a> {
 
     /// Joins the worker, and starts flannel and the application of `examples/cluster`.
     fn run_application(&self, worker: usize) {
-        install(self.lab, worker, VERSION);
+        install(self.lab, worker, KUBERNETES.as_str());
         self.cluster.join(worker, "");
         for chart in ["flannel", "hello"] {
             self.cluster.kubectl(&format!(
@@ -235,131 +235,135 @@ fn reads_kubeadm_host() {
         .prints("\"oidc:\"");
 }
 
-/// A cluster with kubeadm's defaults meets each refusal and its way out, an interrupted apply, and the way back.
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn refuses_unsafe_cutovers_and_goes_back() {
-    let Some(on) = hosts(Engine::Tofu, 3) else { return };
-    let it = Migration::new(&on, &[0], &[1], &[]);
-    let operator = &it.operator;
-    it.run_application(2);
-    operator.follow("Read the cluster", 0).prints("are not carried over: - dns.imageTag = v1.13.1 in kubeadm's ClusterConfiguration: CoreDNS keeps its image, and you change it with kubectl. Wrote");
-    operator.follow("Prepare the new hosts", 0);
-    operator.follow("Cut over", 0);
-    let containers = it.containers(2);
-    let snapshot = operator.block("Cut over", 2).lines().next().unwrap();
-    serves_during(it.lab, 2, || {
-        it.refuses("kube-apiserver runs on h0");
-        operator.follow("Cut over", 1);
-        operator.run(&format!("{snapshot}; mv snapshot.db early.db")).succeeds();
-        it.refuses("the new etcd does not have the objects");
-        it.lab.unplug(0);
-        it.refuses("the API server on h0 is not known to be stopped");
-        it.lab.plug(0);
-        it.cluster.endpoint("replace");
+mod soak {
+    use super::*;
 
-        operator.run(operator.block("Go back", 0).lines().next().unwrap()).succeeds();
-        it.until("create configmap late", "created");
-        operator.follow("Cut over", 1);
-        operator.run(&format!("{snapshot}; mv early.db snapshot.db")).succeeds();
-        it.refuses("the restored snapshot is not the last one");
-        it.lab.ssh(1, "test ! -e /etc/kubernetes-kubernetes");
-
-        operator.run(snapshot).succeeds();
-        it.edit(|it| it.replace("generation               = 1", "generation = 2"));
-        let mut apply = it.at.command(&["apply", "-auto-approve"]);
-        apply.env(
-            "HA_RECOVERY_IDENTITY",
-            fs::read_to_string(it.at.path("key.txt")).unwrap().lines().last().unwrap(),
-        );
-        let running = during_command(it.at, apply, "to cluster-admin");
-        kill_provider(&running);
-        assert!(!running.end_within(LIMIT).status.success());
-        operator.run("terraform apply").succeeds();
-        it.cluster
-            .kubectl(&format!("get configmap late --server=https://{}:6443", it.lab.address(1)));
-        it.has_old_secret(1, "value");
-        it.add("rotations = { encryption_key = 2 }");
-        it.at.apply_until_clean();
-        it.has_old_secret(1, "secretbox:v1:k2");
-
-        it.lab.cut_power(1);
-        operator.follow("Go back", 0);
-        it.cluster.kubectl("get configmap/late secret/old");
-        it.runs_new_pod("h2");
-    });
-    assert_eq!(it.containers(2), containers);
-}
-
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn migrates_cluster_under_load() {
-    let Some(on) = hosts(Engine::Terraform, 8) else { return };
-    let it = Migration::new(&on, &OLD, &NEW, &FILES[..3]);
-    let operator = &it.operator;
-    it.run_application(WORKER);
-    let token = it.cluster.kubectl("create token default");
-    operator.follow("Read the cluster", 0);
-    operator.follow("Prepare the new hosts", 0);
-    serves_during(it.lab, WORKER, || {
+    /// A cluster with kubeadm's defaults meets each refusal and its way out, an interrupted apply, and the way back.
+    #[test]
+    fn refuses_unsafe_cutovers_and_goes_back() {
+        let Some(on) = hosts(Engine::Tofu, 3) else { return };
+        let it = Migration::new(&on, &[0], &[1], &[]);
+        let operator = &it.operator;
+        it.run_application(2);
+        operator.follow("Read the cluster", 0).prints("are not carried over: - dns.imageTag = v1.13.1 in kubeadm's ClusterConfiguration: CoreDNS keeps its image, and you change it with kubectl. Wrote");
+        operator.follow("Prepare the new hosts", 0);
         operator.follow("Cut over", 0);
-        let containers = it.containers(WORKER);
-        it.writes_during("cutover", || {
-            it.until("get configmaps", "cutover-");
+        let containers = it.containers(2);
+        let snapshot = operator.block("Cut over", 2).lines().next().unwrap();
+        serves_during(it.lab, 2, || {
+            it.refuses("kube-apiserver runs on h0");
             operator.follow("Cut over", 1);
-            it.cluster.endpoint("delete");
-            operator.follow("Cut over", 2);
-            it.at.plan_is_empty();
-            it.runs_new_pod("h3");
+            operator.run(&format!("{snapshot}; mv snapshot.db early.db")).succeeds();
+            it.refuses("the new etcd does not have the objects");
+            it.lab.unplug(0);
+            it.refuses("the API server on h0 is not known to be stopped");
+            it.lab.plug(0);
+            it.cluster.endpoint("replace");
+
+            operator.run(operator.block("Go back", 0).lines().next().unwrap()).succeeds();
+            it.until("create configmap late", "created");
+            operator.follow("Cut over", 1);
+            operator.run(&format!("{snapshot}; mv early.db snapshot.db")).succeeds();
+            it.refuses("the restored snapshot is not the last one");
+            it.lab.ssh(1, "test ! -e /etc/kubernetes-kubernetes");
+
+            operator.run(snapshot).succeeds();
+            it.edit(|it| it.replace("generation               = 1", "generation = 2"));
+            let mut apply = it.at.command(&["apply", "-auto-approve"]);
+            apply.env(
+                "HA_RECOVERY_IDENTITY",
+                fs::read_to_string(it.at.path("key.txt")).unwrap().lines().last().unwrap(),
+            );
+            let running = during_command(it.at, apply, "to cluster-admin");
+            kill_provider(&running);
+            assert!(!running.end_within(LIMIT).status.success());
+            operator.run("terraform apply").succeeds();
+            it.cluster.kubectl(&format!(
+                "get configmap late --server=https://{}:6443",
+                it.lab.address(1)
+            ));
+            it.has_old_secret(1, "value");
+            it.add("rotations = { encryption_key = 2 }");
+            it.at.apply_until_clean();
+            it.has_old_secret(1, "secretbox:v1:k2");
+
+            it.lab.cut_power(1);
+            operator.follow("Go back", 0);
+            it.cluster.kubectl("get configmap/late secret/old");
+            it.runs_new_pod("h2");
         });
-        it.until("logs deployment/hello", "Started HTTP server");
-        let ask = format!(
-            "curl -fsS --cacert /etc/kubernetes/pki/ca.crt -H 'Authorization: Bearer {}' https://10.96.0.1/api",
-            token.trim()
-        );
-        until_within(LIMIT, "the API accepts an old token at its Service address", || {
-            it.lab.ssh_as("root", WORKER, &ask).status.success().then_some(())
-        });
-        it.finish();
-        assert_eq!(it.containers(WORKER), containers);
-    });
-    for host in OLD {
-        it.lab.cut_power(host);
+        assert_eq!(it.containers(2), containers);
     }
 
-    it.lab.cut_power(NEW[0]);
-    operator.set_hosts(&[5, 6, 7], true);
-    it.add("lost_hosts = [\"h4\"]");
-    it.at.apply_until_clean();
-    it.has_old_secret(7, "aescbc:v1:key1");
+    #[test]
+    fn migrates_cluster_under_load() {
+        let Some(on) = hosts(Engine::Terraform, 8) else { return };
+        let it = Migration::new(&on, &OLD, &NEW, &FILES[..3]);
+        let operator = &it.operator;
+        it.run_application(WORKER);
+        let token = it.cluster.kubectl("create token default");
+        operator.follow("Read the cluster", 0);
+        operator.follow("Prepare the new hosts", 0);
+        serves_during(it.lab, WORKER, || {
+            operator.follow("Cut over", 0);
+            let containers = it.containers(WORKER);
+            it.writes_during("cutover", || {
+                it.until("get configmaps", "cutover-");
+                operator.follow("Cut over", 1);
+                it.cluster.endpoint("delete");
+                operator.follow("Cut over", 2);
+                it.at.plan_is_empty();
+                it.runs_new_pod("h3");
+            });
+            it.until("logs deployment/hello", "Started HTTP server");
+            let ask = format!(
+                "curl -fsS --cacert /etc/kubernetes/pki/ca.crt -H 'Authorization: Bearer {}' https://10.96.0.1/api",
+                token.trim()
+            );
+            until_within(LIMIT, "the API accepts an old token at its Service address", || {
+                it.lab.ssh_as("root", WORKER, &ask).status.success().then_some(())
+            });
+            it.finish();
+            assert_eq!(it.containers(WORKER), containers);
+        });
+        for host in OLD {
+            it.lab.cut_power(host);
+        }
 
-    it.edit(|text| {
-        let is_lax = |line: &&str| {
-            ["anonymous_paths", "disable_admission", "extend-token"]
-                .iter()
-                .any(|it| line.contains(it))
-        };
-        text.lines().filter(|it| !is_lax(it)).flat_map(|it| [it, "\n"]).collect()
-    });
-    it.add("rotations = { encryption_key = 2 }");
-    it.at.apply_until_clean();
-    it.has_old_secret(7, "secretbox:v1:k2");
-    it.lab.ssh(7, "! grep aescbc /etc/kubernetes-kubernetes/encryption.yaml");
+        it.lab.cut_power(NEW[0]);
+        operator.set_hosts(&[5, 6, 7], true);
+        it.add("lost_hosts = [\"h4\"]");
+        it.at.apply_until_clean();
+        it.has_old_secret(7, "aescbc:v1:key1");
 
-    // The snapshot is from before the rotation, so its Secret needs kubeadm's key again.
-    it.cluster.kubectl("delete secret old");
-    it.add(&RESTORE.replace("generation = 1", "generation = 2"));
-    it.at.apply_until_clean().never_prints("has the key for these Secrets");
-    it.has_old_secret(7, "secretbox:v1:k2");
+        it.edit(|text| {
+            let is_lax = |line: &&str| {
+                ["anonymous_paths", "disable_admission", "extend-token"]
+                    .iter()
+                    .any(|it| line.contains(it))
+            };
+            text.lines().filter(|it| !is_lax(it)).flat_map(|it| [it, "\n"]).collect()
+        });
+        it.add("rotations = { encryption_key = 2 }");
+        it.at.apply_until_clean();
+        it.has_old_secret(7, "secretbox:v1:k2");
+        it.lab.ssh(7, "! grep aescbc /etc/kubernetes-kubernetes/encryption.yaml");
 
-    // A reinstalled machine and the new hosts join pools, and use kubeadm's add-ons.
-    on.control_plane.offer_of("node", VERSION);
-    it.lab.rebuild(0);
-    it.add(&format!(
-        "nodes = {{ w = {{ address = \"{}\" }} }}\ncontrol_plane_as_nodes = true\nnode_pool = {}",
-        it.lab.address(0),
-        pool()
-    ));
-    it.at.apply_until_clean();
-    it.runs_new_pod("w");
+        // The snapshot is from before the rotation, so its Secret needs kubeadm's key again.
+        it.cluster.kubectl("delete secret old");
+        it.add(&RESTORE.replace("generation = 1", "generation = 2"));
+        it.at.apply_until_clean().never_prints("has the key for these Secrets");
+        it.has_old_secret(7, "secretbox:v1:k2");
+
+        // A reinstalled machine and the new hosts join pools, and use kubeadm's add-ons.
+        on.control_plane.offer_of("node", KUBERNETES.as_str());
+        it.lab.rebuild(0);
+        it.add(&format!(
+            "nodes = {{ w = {{ address = \"{}\" }} }}\ncontrol_plane_as_nodes = true\nnode_pool = {}",
+            it.lab.address(0),
+            pool()
+        ));
+        it.at.apply_until_clean();
+        it.runs_new_pod("w");
+    }
 }

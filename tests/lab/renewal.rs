@@ -69,22 +69,25 @@ fn renews_certificates_without_apply() {
     assert_eq!(lab.ssh(1, "systemctl list-units --all --no-legend 'renew-*'"), "");
 }
 
-#[test]
-#[ignore = "two hours, or RENEWAL_MINUTES; `make soak` runs it for 45 minutes"]
-fn outlives_its_certificates() {
-    let Some(on) = create() else { return };
-    let minutes = env::var("RENEWAL_MINUTES").map_or(120, |it| it.parse().unwrap());
-    let (began, before) = (Instant::now(), on.pids(1));
-    while began.elapsed() < Duration::from_mins(minutes) {
-        assert_eq!(on.status(1, "/readyz"), "200", "after {:?}", began.elapsed());
-        thread::sleep(Duration::from_secs(1));
+mod soak {
+    use super::*;
+
+    #[test]
+    fn outlives_its_certificates() {
+        let Some(on) = create() else { return };
+        let minutes = env::var("RENEWAL_MINUTES").map_or(120, |it| it.parse().unwrap());
+        let (began, before) = (Instant::now(), on.pids(1));
+        while began.elapsed() < Duration::from_mins(minutes) {
+            assert_eq!(on.status(1, "/readyz"), "200", "after {:?}", began.elapsed());
+            thread::sleep(Duration::from_secs(1));
+        }
+        // A controller with a rejected certificate would lose its lease and exit.
+        assert_eq!(on.pids(1), before);
+        on.on.at.plan_is_empty();
+        // Force the API server to reconnect with its renewed certificate.
+        on.on.lab.ssh(0, "systemctl restart etcd-store");
+        thread::sleep(Duration::from_secs(10));
+        on.until_ready(1);
+        assert_eq!(on.pids(1)[0], before[0]);
     }
-    // A controller with a rejected certificate would lose its lease and exit.
-    assert_eq!(on.pids(1), before);
-    on.on.at.plan_is_empty();
-    // Force the API server to reconnect with its renewed certificate.
-    on.on.lab.ssh(0, "systemctl restart etcd-store");
-    thread::sleep(Duration::from_secs(10));
-    on.until_ready(1);
-    assert_eq!(on.pids(1)[0], before[0]);
 }

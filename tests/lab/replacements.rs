@@ -105,32 +105,35 @@ fn restore(on: &Stacked) {
     Load::start(on.env.to(), &on.env.caller()).runs_on();
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn replaces_dead_hosts_with_two_api_servers_serving() {
-    let Some(on) = Stacked::new(Engine::Terraform, ALL.len()) else { return };
-    on.configure(&DEAD, &[], "");
-    on.at().apply_until_clean();
-    on.until_balanced(&DEAD);
+mod soak {
+    use super::*;
 
-    let mut client = Client::start(&on.env.control_plane.on, &ALL);
-    let load = Load::start(on.env.to(), &on.env.caller());
-    let redundancy = Redundancy::start(on.lab());
-    load.runs_on();
-    for dead in DEAD {
-        during(&load, &format!("h{dead} loses its power"), || {
-            on.lab().cut_power(dead);
-            on.until_balanced(&[dead + 1, dead + 2]);
-        });
-        replace(&on, (&load, &redundancy), dead, &DEAD[..=dead]);
+    #[test]
+    fn replaces_dead_hosts_with_two_api_servers_serving() {
+        let Some(on) = Stacked::new(Engine::Terraform, ALL.len()) else { return };
+        on.configure(&DEAD, &[], "");
+        on.at().apply_until_clean();
+        on.until_balanced(&DEAD);
+
+        let mut client = Client::start(&on.env.control_plane.on, &ALL);
+        let load = Load::start(on.env.to(), &on.env.caller());
+        let redundancy = Redundancy::start(on.lab());
+        load.runs_on();
+        for dead in DEAD {
+            during(&load, &format!("h{dead} loses its power"), || {
+                on.lab().cut_power(dead);
+                on.until_balanced(&[dead + 1, dead + 2]);
+            });
+            replace(&on, (&load, &redundancy), dead, &DEAD[..=dead]);
+        }
+
+        // The proxy on h4 was started with the members h2, h3 and h4. This time a healthy member leaves.
+        replace(&on, (&load, &redundancy), 3, &DEAD);
+
+        // Stop writing before the snapshot, so that it has every acknowledged write.
+        client.stop();
+        drop((load, redundancy));
+        restore(&on);
+        eprintln!("{} writes were acknowledged, and none was lost", client.end());
     }
-
-    // The proxy on h4 was started with the members h2, h3 and h4. This time a healthy member leaves.
-    replace(&on, (&load, &redundancy), 3, &DEAD);
-
-    // Stop writing before the snapshot, so that it has every acknowledged write.
-    client.stop();
-    drop((load, redundancy));
-    restore(&on);
-    eprintln!("{} writes were acknowledged, and none was lost", client.end());
 }

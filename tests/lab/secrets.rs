@@ -9,8 +9,9 @@ use std::thread::{self, ScopedJoinHandle};
 
 use harness::engine::Engine;
 use harness::lab::cgroup;
-use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSION};
+use harness::lab::cluster::{ABC, Cluster, UNPROTECTED};
 use harness::lab::{Lab, PASSWORD};
+use harness::versions::ETCD;
 
 const PASSPHRASE: &str = "planted-passphrase-of-the-key";
 
@@ -93,7 +94,7 @@ fn leaves_no_secret() {
 fn live(on: &Cluster) {
     let spec = |quota: &str| {
         let more = format!("{UNPROTECTED}\n  quota_backend_bytes = {quota}");
-        on.spec(VERSION, &ABC[..1], &more);
+        on.spec(ETCD, &ABC[..1], &more);
     };
     spec("1073741824");
     on.at.plan();

@@ -129,27 +129,31 @@ createrepo_c --quiet .
 printf '[lab]\nname=lab\nbaseurl=file:///srv/rpm\ngpgcheck=0\n' | tee /etc/yum.repos.d/lab.repo >/etc/zypp/repos.d/lab.repo
 rpm --install noarch/filesystem-1.0-1.noarch.rpm"#;
 
-#[test]
-#[ignore = "another image of hosts: run by `make soak`"]
-fn installs_packages_by_dnf_and_zypper() {
-    let Some(lab) = Lab::with_rpm(1) else { return };
-    lab.ssh(0, RPM_REPOSITORY);
-    block_on(async {
-        let host = lock(&lab).await;
-        for (distribution, program) in [("fedora", "dnf"), ("rhel", "dnf5"), ("sles", "zypper")] {
-            // Some hosts have dnf only under the name dnf5.
-            let name = format!("test {program} != dnf5 || mv /usr/bin/dnf /usr/bin/dnf5");
-            lab.ssh(
-                0,
-                &format!("rm /etc/os-release; echo ID={distribution} >/etc/os-release; {name}"),
-            );
-            let names = ["haproxy", "keepalived"];
-            assert!(host.ensure_packages(&names).await.unwrap(), "{program}");
-            assert!(!host.ensure_packages(&names).await.unwrap(), "{program}");
-            assert_eq!(lab.ssh(0, "rpm --query haproxy keepalived").lines().count(), 2);
-            lab.ssh(0, "rpm --erase haproxy keepalived");
-            let unknown = host.ensure_packages(&["lab-none"]).await.unwrap_err().to_string();
-            assert!(unknown.contains("lab-none"), "{unknown}");
-        }
-    });
+mod soak {
+    use super::*;
+
+    #[test]
+    fn installs_packages_by_dnf_and_zypper() {
+        let Some(lab) = Lab::with_rpm(1) else { return };
+        lab.ssh(0, RPM_REPOSITORY);
+        block_on(async {
+            let host = lock(&lab).await;
+            for (distribution, program) in [("fedora", "dnf"), ("rhel", "dnf5"), ("sles", "zypper")]
+            {
+                // Some hosts have dnf only under the name dnf5.
+                let name = format!("test {program} != dnf5 || mv /usr/bin/dnf /usr/bin/dnf5");
+                lab.ssh(
+                    0,
+                    &format!("rm /etc/os-release; echo ID={distribution} >/etc/os-release; {name}"),
+                );
+                let names = ["haproxy", "keepalived"];
+                assert!(host.ensure_packages(&names).await.unwrap(), "{program}");
+                assert!(!host.ensure_packages(&names).await.unwrap(), "{program}");
+                assert_eq!(lab.ssh(0, "rpm --query haproxy keepalived").lines().count(), 2);
+                lab.ssh(0, "rpm --erase haproxy keepalived");
+                let unknown = host.ensure_packages(&["lab-none"]).await.unwrap_err().to_string();
+                assert!(unknown.contains("lab-none"), "{unknown}");
+            }
+        });
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use reqwest::{Client, StatusCode};
 use sha256::{Sha256, hex};
@@ -95,6 +96,7 @@ pub fn is_transient_status(status: StatusCode) -> bool {
 ///
 /// # Errors
 /// The download fails or is not text. Connection failures, server errors and rate limits get three attempts; other errors get one.
+#[boxed]
 pub async fn text(url: &str, route: &Route) -> Result<String, FetchError> {
     text_with(url, route, &PAUSES).await
 }
@@ -103,6 +105,7 @@ pub async fn text(url: &str, route: &Route) -> Result<String, FetchError> {
 ///
 /// # Errors
 /// The download fails, with the same retries as [`text`], or the file is too large or has another digest.
+#[boxed]
 pub async fn file(url: &str, route: &Route, digest: &[u8; 32]) -> Result<Bytes, FetchError> {
     file_with(url, route, digest, &PAUSES).await
 }

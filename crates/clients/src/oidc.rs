@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use reqwest::Client;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -33,6 +34,7 @@ struct Document {
 ///
 /// # Errors
 /// The server is unreachable or untrusted, or its answer is not a discovery document.
+#[boxed]
 pub async fn issuer(url: &str, ca_bundle: Option<&str>) -> Result<String, FetchError> {
     let url = http::parse(url).ok_or(FetchError::Url)?;
     let shown = http::shown(&url);

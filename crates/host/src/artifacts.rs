@@ -3,6 +3,7 @@
 use std::io::Cursor;
 use std::path::Path;
 
+use async_recursion::async_recursion as boxed;
 use bytes::{Bytes, BytesMut};
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -44,6 +45,7 @@ impl Host {
     ///
     /// # Errors
     /// Returns [`HostError::Failed`] if the host cannot download the file.
+    #[boxed]
     pub async fn fetch_checksums(
         &self,
         url: &str,
@@ -62,7 +64,12 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the artifact cannot be obtained or fails verification. In that case nothing is installed.
-    pub async fn install(&self, artifact: Artifact, from: Origin<'_>) -> Result<bool, HostError> {
+    #[boxed]
+    pub async fn install<'a>(
+        &'a self,
+        artifact: Artifact,
+        from: Origin<'a>,
+    ) -> Result<bool, HostError> {
         match from {
             Origin::Url { url, proxy, ca_bundle } => {
                 let request = FetchArtifactRequest {
@@ -122,6 +129,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the version is missing or has changed since its installation.
+    #[boxed]
     pub async fn switch(&self, project: &str, version: &str) -> Result<bool, HostError> {
         let call = format!("switch {project} to {version}");
         let request = SwitchArtifactRequest {
@@ -136,6 +144,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the version is the current one.
+    #[boxed]
     pub async fn uninstall(&self, project: &str, version: &str) -> Result<bool, HostError> {
         let call = format!("remove {project} {version}");
         let request = RemoveArtifactRequest {

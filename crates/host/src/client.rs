@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use agent_api::agent_client::AgentClient;
+use async_recursion::async_recursion as boxed;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::interval;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -165,6 +166,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the connection fails or the agent cannot collect the facts; see [`HostError`].
+    #[boxed]
     pub async fn facts(&self, request: FactsRequest) -> Result<Facts, HostError> {
         let asked = SystemTime::now();
         let call =
@@ -178,6 +180,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the file is too large, is not a regular file, or cannot be read.
+    #[boxed]
     pub async fn read(&self, path: &str, limit: u64) -> Result<ReadReply, HostError> {
         let request = ReadRequest { path: path.to_owned().into(), limit, head: false };
         self.call(format!("read {path}"), async |mut it| it.read(request).await).await
@@ -187,6 +190,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the connection fails or the file cannot be read.
+    #[boxed]
     pub async fn read_head(&self, path: &str, limit: u64) -> Result<ReadReply, HostError> {
         let request = ReadRequest { path: path.to_owned().into(), limit, head: true };
         self.call(format!("read {path}"), async |mut it| it.read(request).await).await
@@ -196,6 +200,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the connection fails or the directory cannot be listed.
+    #[boxed]
     pub async fn names(&self, path: &str) -> Result<Vec<String>, HostError> {
         let directories = vec![path.to_owned().into()];
         let facts = self.facts(FactsRequest { directories, ..FactsRequest::default() }).await?;
@@ -213,6 +218,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if a record cannot be read.
+    #[boxed]
     pub async fn records(&self, names: &[&str]) -> Result<Vec<Record>, HostError> {
         let request = GetRecordsRequest { names: names.iter().map(|&it| it.to_owned()).collect() };
         let read =
@@ -224,6 +230,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the log cannot be read.
+    #[boxed]
     pub async fn logs(&self, unit: &str, lines: u32) -> Result<String, HostError> {
         let request = LogsRequest { unit: unit.to_owned(), lines };
         let call = format!("read the log of {unit}");
@@ -235,6 +242,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the journal cannot be read.
+    #[boxed]
     pub async fn journal(&self, lock: &str, last: u32) -> Result<Vec<JournalEntry>, HostError> {
         let request = ReadJournalRequest { last, lock: lock.to_owned() };
         let read =
@@ -246,6 +254,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the connection to the agent fails or the agent rejects the request. An unreachable target is a result, not an error.
+    #[boxed]
     pub async fn dial(&self, targets: &[SocketAddr]) -> Result<Vec<Dialled>, HostError> {
         let targets = targets.iter().map(ToString::to_string).collect();
         self.dials(DialRequest { targets, ..DialRequest::default() }).await
@@ -257,6 +266,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the connection to the agent fails or one of the files is missing.
+    #[boxed]
     pub async fn dial_with_tls(
         &self,
         targets: &[SocketAddr],
@@ -279,6 +289,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the connection fails, the request is invalid, or the agent cannot listen on the interface.
+    #[boxed]
     pub async fn listen(&self, request: ListenRequest) -> Result<ListenReply, HostError> {
         self.call("check the network for IP address and VRRP conflicts", async |mut it| {
             it.listen(request).await

@@ -1,5 +1,6 @@
 //! Connections to a host's TCP and Unix sockets, tunnelled through its agent.
 
+use async_recursion::async_recursion as boxed;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf, split};
 use tokio::sync::mpsc;
@@ -32,11 +33,8 @@ impl Host {
         self.open_to(Target::Unix(path.to_owned().into()), path).await
     }
 
-    async fn open_to(
-        &self,
-        target: Target,
-        called: &str,
-    ) -> Result<impl Stream + use<>, HostError> {
+    #[boxed]
+    async fn open_to(&self, target: Target, called: &str) -> Result<DuplexStream, HostError> {
         let call = format!("connect to {called}");
         let (sender, requests) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let open = ForwardOpen { target: Some(target) };

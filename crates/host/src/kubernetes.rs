@@ -1,5 +1,7 @@
 //! Calls that only Kubernetes needs: granting the first administrator role, sealing a recovery bundle of keys, and testing containerd.
 
+use async_recursion::async_recursion as boxed;
+
 use super::messages::{
     BindAdministratorsReply, BindAdministratorsRequest, CheckSandboxRequest, SealFilesRequest,
 };
@@ -10,6 +12,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if one of the files does not exist.
+    #[boxed]
     pub async fn seal_files(&self, request: SealFilesRequest) -> Result<String, HostError> {
         let call = "encrypt a recovery bundle";
         Ok(self.call(call, async |mut it| it.seal_files(request).await).await?.bundle)
@@ -22,6 +25,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the API server is unreachable or refuses the request, or if the CA is missing.
+    #[boxed]
     pub async fn bind_administrators(
         &self,
         request: BindAdministratorsRequest,
@@ -39,6 +43,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection to the agent fails.
+    #[boxed]
     pub async fn check_sandbox(
         &self,
         uses_systemd_cgroups: bool,

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
@@ -47,6 +48,7 @@ impl Lease {
     ///
     /// # Errors
     /// Fails if the host is unreachable, or if another run holds the lock or has held it since this run first acquired it.
+    #[boxed]
     pub async fn locked(&mut self, wait_policy: WaitPolicy) -> Result<Locked, HostError> {
         let host = self.hosts.connect(&self.target, wait_policy).await?;
         if let Some(held) = self.held.as_ref().filter(|it| it.is_same(&host)) {
@@ -84,6 +86,7 @@ impl Lease {
     }
 
     /// Releases the lock. Errors are only logged, because a lost connection releases the lock anyway.
+    #[boxed]
     pub async fn release(&mut self) {
         if let Some(held) = self.held.take()
             && let Err(error) = held.release().await

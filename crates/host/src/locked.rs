@@ -2,6 +2,8 @@
 
 use std::ops::Deref;
 
+use async_recursion::async_recursion as boxed;
+
 use super::error::disk_trouble;
 use super::messages::lock_reply::Outcome;
 use super::messages::run_request::Program;
@@ -53,6 +55,7 @@ impl Host {
     ///
     /// # Errors
     /// Returns [`HostError::Failed`] if another run holds the lock, naming that run, or if a later run has held it since `generation`.
+    #[boxed]
     pub async fn lock(&self, name: &str, generation: u64) -> Result<Locked, HostError> {
         match self.ask_lock(name, generation).await? {
             Asked::Held(locked) => Ok(locked),
@@ -74,6 +77,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the connection fails or the agent cannot write the lock.
+    #[boxed]
     pub async fn try_lock(&self, name: &str) -> Result<Result<Locked, Holder>, HostError> {
         match self.ask_lock(name, 0).await? {
             Asked::Held(locked) => Ok(Ok(locked)),
@@ -125,6 +129,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails or the file cannot be written; see [`HostError`].
+    #[boxed]
     pub async fn put(&self, file: File) -> Result<bool, HostError> {
         let call = format!("write {}", file.path);
         let request = PutRequest {
@@ -142,6 +147,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails or the path cannot be removed.
+    #[boxed]
     pub async fn remove(&self, path: &str, tree: bool) -> Result<bool, HostError> {
         let request = RemoveRequest { claim: self.claim(), path: path.to_owned().into(), tree };
         let call = format!("remove {path}");
@@ -153,6 +159,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails or the path cannot be renamed.
+    #[boxed]
     pub async fn move_aside(&self, path: &str, label: &str) -> Result<Option<String>, HostError> {
         let request = MoveAsideRequest {
             claim: self.claim(),
@@ -169,6 +176,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails, or if the directory cannot be created or given that mode and owner.
+    #[boxed]
     pub async fn make_directory(
         &self,
         path: &str,
@@ -185,6 +193,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the user does not exist or a file cannot be changed.
+    #[boxed]
     pub async fn own_tree(
         &self,
         path: &str,
@@ -216,6 +225,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails, or if the user or group cannot be created.
+    #[boxed]
     pub async fn ensure_user(
         &self,
         name: &str,
@@ -237,6 +247,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails, or if the action fails or times out.
+    #[boxed]
     pub async fn service(&self, action: Action, unit: &str) -> Result<Option<Unit>, HostError> {
         let limit = if action == Action::Stop { MAX_STOP_SECONDS } else { 0 };
         self.service_within(action, unit, limit).await
@@ -246,6 +257,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails, or if the action fails or times out.
+    #[boxed]
     pub async fn service_within(
         &self,
         action: Action,
@@ -267,6 +279,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the program cannot be run.
+    #[boxed]
     pub async fn run(
         &self,
         program: Program,
@@ -286,6 +299,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the program cannot be run.
+    #[boxed]
     pub async fn ask_to_run(&self, request: RunRequest) -> Result<RunReply, HostError> {
         let call = format!("run {}", request.program().as_str_name().to_lowercase());
         let request = RunRequest { claim: self.claim(), ..request };
@@ -296,6 +310,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the installation fails. The error contains the end of the package manager's output.
+    #[boxed]
     pub async fn ensure_packages(&self, names: &[&str]) -> Result<bool, HostError> {
         let packages = names.iter().map(|&it| it.to_owned()).collect();
         let request = EnsurePackagesRequest { claim: self.claim(), names: packages };
@@ -307,6 +322,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails or the record cannot be written.
+    #[boxed]
     pub async fn put_record(&self, record: Record) -> Result<bool, HostError> {
         let call = format!("write the record {}", record.name);
         let request = PutRecordRequest { claim: self.claim(), record: Some(record) };
@@ -317,6 +333,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails or the record cannot be removed.
+    #[boxed]
     pub async fn remove_record(&self, name: &str) -> Result<bool, HostError> {
         let request = RemoveRecordRequest { claim: self.claim(), name: name.to_owned() };
         let call = format!("remove the record {name}");
@@ -327,6 +344,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails or the journal cannot be written.
+    #[boxed]
     pub async fn note(&self, what: &str) -> Result<(), HostError> {
         let request = AppendJournalRequest {
             claim: self.claim(),
@@ -343,6 +361,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails or the journal cannot be read.
+    #[boxed]
     pub async fn journal_entries(&self, last: u32) -> Result<Vec<JournalEntry>, HostError> {
         self.host.journal(&self.claim.lock, last).await
     }
@@ -351,6 +370,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails or the agent rejects the claim.
+    #[boxed]
     pub async fn release(self) -> Result<(), HostError> {
         let request = UnlockRequest { claim: self.claim() };
         self.call("release the lock", async |mut it| it.unlock(request).await).await?;

@@ -1,5 +1,6 @@
 //! Calls that check the network from a host.
 
+use async_recursion::async_recursion as boxed;
 use tonic::{Response, Streaming};
 
 use super::messages::{CheckNetworkReply, CheckNetworkRequest, DiscoverRequest};
@@ -16,6 +17,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the connection to the agent fails or the agent rejects the request. Failed probes are reported in the reply.
+    #[boxed]
     pub async fn check_network(
         &self,
         request: CheckNetworkRequest,
@@ -34,6 +36,7 @@ impl Host {
     ///
     /// # Errors
     /// Returns [`HostError::Failed`] if the host cannot fetch the document.
+    #[boxed]
     pub async fn discover_issuer(
         &self,
         url: &str,

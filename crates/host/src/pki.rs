@@ -1,5 +1,7 @@
 //! Calls that create keys, certificate requests and certificates on a host. None of them returns a private key.
 
+use async_recursion::async_recursion as boxed;
+
 use super::messages::{
     MakeCaReply, MakeCaRequest, MakeCsrRequest, MakeKeyReply, MakeKeyRequest, SignRequest, Subject,
 };
@@ -10,6 +12,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the key does not exist.
+    #[boxed]
     pub async fn make_csr(&self, key: &str, subject: Subject) -> Result<String, HostError> {
         let request = MakeCsrRequest { path: key.to_owned().into(), subject: Some(subject) };
         let call = format!("create a certificate signing request with {key}");
@@ -21,6 +24,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails like [`Locked::sign`], and also if the request is for a server certificate or a longer lifetime.
+    #[boxed]
     pub async fn sign_for_client(&self, request: SignRequest) -> Result<String, HostError> {
         let request = SignRequest { claim: None, ..request };
         Ok(self
@@ -35,6 +39,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the path holds something other than a private key.
+    #[boxed]
     pub async fn make_key(
         &self,
         path: &str,
@@ -54,6 +59,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the directory holds an incomplete CA or other content.
+    #[boxed]
     pub async fn make_ca(
         &self,
         directory: &str,
@@ -74,6 +80,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the CA is missing or not currently valid, or if the certificate request is invalid.
+    #[boxed]
     pub async fn sign(&self, request: SignRequest) -> Result<String, HostError> {
         let request = SignRequest { claim: self.claim(), ..request };
         Ok(self

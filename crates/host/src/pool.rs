@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::info;
@@ -158,6 +159,7 @@ impl Hosts {
     /// # Errors
     /// Every error is [`HostError::Unreachable`]. Use [`is_transient`](HostError::is_transient) to find out whether a later attempt may
     /// succeed.
+    #[boxed]
     pub async fn connect(
         &self,
         target: &Target,
@@ -240,6 +242,7 @@ impl Hosts {
     ///
     /// # Errors
     /// Fails like [`Hosts::connect`].
+    #[boxed]
     pub async fn connect_to_read(&self, target: &Target) -> Result<Host, HostError> {
         match self.reuse(target) {
             Some(Ok(host)) => Ok(host),
@@ -284,6 +287,7 @@ impl Hosts {
     }
 
     /// Waits until other tasks have finished connecting to a host, and returns the connection if one is open. Makes no attempt itself.
+    #[boxed]
     pub async fn opened_by_others(&self, target: &Target) -> Option<Host> {
         let shared = self.slot(&target.transport);
         shared.lock().await.open_host()

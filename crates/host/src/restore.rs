@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use async_recursion::async_recursion as boxed;
 use bytes::{Bytes, BytesMut};
 use tokio::fs::File;
 use tokio::io::AsyncReadExt as _;
@@ -38,6 +39,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the snapshot does not pass verification. In that case no file is kept.
+    #[boxed]
     pub async fn unpack_snapshot(
         &self,
         request: UnpackSnapshotRequest,
@@ -52,6 +54,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the source cannot be read or does not match the digest and size. In that case no file is kept.
+    #[boxed]
     pub async fn put_snapshot(
         &self,
         path: &str,
@@ -90,6 +93,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the snapshot does not match its digest, or if etcdutl fails.
+    #[boxed]
     pub async fn prepare_member(&self, request: PrepareMemberRequest) -> Result<bool, HostError> {
         let path = String::from_utf8_lossy(&request.data_dir).into_owned();
         let request = PrepareMemberRequest { claim: self.claim(), ..request };
@@ -102,6 +106,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if no directory was prepared with the request's `mark`.
+    #[boxed]
     pub async fn switch_member(
         &self,
         request: SwitchMemberRequest,
@@ -127,6 +132,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the file cannot be opened.
+    #[boxed]
     pub async fn download(&self, path: &str) -> Result<Download, HostError> {
         let call = format!("read {path}");
         let request = ReadSnapshotRequest { path: path.to_owned().into() };
@@ -140,6 +146,7 @@ impl Download {
     ///
     /// # Errors
     /// Fails if the connection breaks or the file cannot be read.
+    #[boxed]
     pub async fn next_part(&mut self) -> Result<Option<Bytes>, HostError> {
         match self.parts.message().await {
             Ok(part) => Ok(part.map(|part| part.data)),
@@ -152,6 +159,7 @@ impl Download {
 ///
 /// # Errors
 /// Fails if the file cannot be read.
+#[boxed]
 pub async fn local_file_digest(path: &Path) -> io::Result<([u8; 32], u64)> {
     let (mut file, mut digest, mut size) = (File::open(path).await?, Sha256::new(), 0);
     let mut part = vec![0; CHUNK];
@@ -169,6 +177,7 @@ pub async fn local_file_digest(path: &Path) -> io::Result<([u8; 32], u64)> {
 ///
 /// # Errors
 /// Fails if it is missing, unreadable, a directory or empty.
+#[boxed]
 pub async fn check_local_file(path: &Path) -> io::Result<()> {
     match File::open(path).await?.read(&mut [0]).await? {
         0 => Err(io::Error::other("the file is empty")),
@@ -180,6 +189,7 @@ pub async fn check_local_file(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// Fails if the file is larger or cannot be read.
+#[boxed]
 pub async fn read_local_file(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
     File::open(path).await?.take(most + 1).read_to_end(&mut content).await?;

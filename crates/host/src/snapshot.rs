@@ -1,5 +1,7 @@
 //! Calls that take, list, download and remove etcd snapshots on a host or in an object store.
 
+use async_recursion::async_recursion as boxed;
+
 use super::messages::{
     BackUpRequest, Backup, FetchBackupRequest, ForgetBackupsRequest, InstallAgentRequest,
     ListBackupsReply, ListBackupsRequest, ObjectStore, SaveSnapshotReply, SaveSnapshotRequest,
@@ -12,6 +14,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the directory cannot be read.
+    #[boxed]
     pub async fn backups(
         &self,
         directory: &str,
@@ -32,6 +35,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if this host cannot read the store.
+    #[boxed]
     pub async fn stored_backups(
         &self,
         store: ObjectStore,
@@ -55,6 +59,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the member returns no snapshot, the snapshot is damaged, or the disk is full. In that case no file is kept.
+    #[boxed]
     pub async fn save_snapshot(
         &self,
         request: SaveSnapshotRequest,
@@ -68,6 +73,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the connection fails or the file cannot be written.
+    #[boxed]
     pub async fn install_agent(&self, path: &str) -> Result<bool, HostError> {
         let request = InstallAgentRequest { claim: self.claim(), path: path.to_owned().into() };
         let call = format!("install the agent at {path}");
@@ -80,6 +86,7 @@ impl Locked {
     /// # Errors
     /// Fails if the member returns no snapshot, the snapshot is damaged, or the disk is full. In those cases no file is kept. Also
     /// fails if the drill fails.
+    #[boxed]
     pub async fn back_up(&self, settings: &str, drill: bool) -> Result<Vec<u8>, HostError> {
         self.back_up_with(settings, BackUpRequest { drill, ..BackUpRequest::default() }).await
     }
@@ -88,6 +95,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the snapshot cannot be taken, verified or stored.
+    #[boxed]
     pub async fn back_up_with(
         &self,
         settings: &str,
@@ -105,6 +113,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the store has no usable snapshot of that name, or if the disk is full. In that case no file is kept.
+    #[boxed]
     pub async fn fetch_backup(
         &self,
         store: ObjectStore,
@@ -127,6 +136,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the store has no such object, or if the disk is full. In that case no file is kept.
+    #[boxed]
     pub async fn fetch_object(
         &self,
         store: ObjectStore,
@@ -149,6 +159,7 @@ impl Locked {
     ///
     /// # Errors
     /// Fails if the snapshots cannot be listed or removed. Some of them may then remain.
+    #[boxed]
     pub async fn forget_backups(
         &self,
         store: ObjectStore,

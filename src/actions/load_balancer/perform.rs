@@ -124,7 +124,7 @@ impl Balancer<'_> {
         work: impl Fn(LockedNode) -> A + Sync,
     ) -> Result<(), HostError>
     where
-        A: Future<Output = Result<(), HostError>>,
+        A: Future<Output = Result<(), HostError>> + Send,
     {
         let fleet_key = key.to_string();
         let Some(observation) = self.observations.get(&fleet_key).cloned() else { return Ok(()) };
@@ -151,7 +151,7 @@ impl Balancer<'_> {
         work: impl Fn(LockedNode) -> A + Sync,
     ) -> Result<(), HostError>
     where
-        A: Future<Output = Result<(), HostError>>,
+        A: Future<Output = Result<(), HostError>> + Send,
     {
         self.on(key, work).await?;
         self.tried.insert(key.clone());

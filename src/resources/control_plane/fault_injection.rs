@@ -156,25 +156,6 @@ scenarios! {
         creates_three_nodes = scenario(&[], plain("a1 b2 c3"));
         creates_with_keys_of_bundle = scenario(&[], with_bundle(&json!(*BUNDLE)));
     }
-    moves_nodes {
-        adds_nodes = scenario(&[plain("a1")], plain("a1 b2 c3"));
-        removes_nodes = scenario(&[plain("a1 b2 c3")], plain("c3"));
-        replaces_one_node = scenario(&[plain("a1 b2 c3")], plain("b2 c3 d4"));
-        moves_node_to_other_machine = scenario(&[plain("a1 b2 c3")], plain("a1 b2 c4"));
-        renames_key = scenario(&[plain("a1 b2 c3")], plain("a1 b2 d3"));
-    }
-    changes_settings {
-        changes_api_server_argument = change(&json!({"shutdown_delay": "7s"}));
-        changes_argument_of_every_component = change(&json!({"tls_min_version": "1.3"}));
-        changes_issuers = change(&super::tests::login(json!({})));
-        changes_webhooks = change(&super::tests::authorizer(json!({})));
-        installs_patch = change(&json!({"version": "1.34.5"}));
-        installs_minor = change(&json!({"version": "1.35.4"}));
-        changes_certificate_names =
-            change(&json!({"certificates": {"extra_sans": ["vip.example.test"]}}));
-        imports_then_changes =
-            Scenario { is_imported: true, ..change(&json!({"shutdown_delay": "7s"})) };
-    }
     rotates_keys {
         rotates_encryption_key =
             scenario(&[plain("a1 b2")], spec("a1 b2", &json!({"rotations": {"encryption_key": 2}})));
@@ -263,6 +244,35 @@ scenarios! {
             let event = |it: &Machines| it.host(HOSTS[2]).set_unreachable(true);
             Scenario { event, last: None, ..scenario(&[before], Json::Null) }
         };
+    }
+}
+
+mod soak {
+    use super::super::tests::{authorizer, login};
+    use super::*;
+
+    scenarios! {
+        #[cfg_attr(not(feature = "all-tests"), ignore = "takes minutes to hours")]
+        moves_nodes {
+            adds_nodes = scenario(&[plain("a1")], plain("a1 b2 c3"));
+            removes_nodes = scenario(&[plain("a1 b2 c3")], plain("c3"));
+            replaces_one_node = scenario(&[plain("a1 b2 c3")], plain("b2 c3 d4"));
+            moves_node_to_other_machine = scenario(&[plain("a1 b2 c3")], plain("a1 b2 c4"));
+            renames_key = scenario(&[plain("a1 b2 c3")], plain("a1 b2 d3"));
+        }
+        #[cfg_attr(not(feature = "all-tests"), ignore = "takes minutes to hours")]
+        changes_settings {
+            changes_api_server_argument = change(&json!({"shutdown_delay": "7s"}));
+            changes_argument_of_every_component = change(&json!({"tls_min_version": "1.3"}));
+            changes_issuers = change(&login(json!({})));
+            changes_webhooks = change(&authorizer(json!({})));
+            installs_patch = change(&json!({"version": "1.34.5"}));
+            installs_minor = change(&json!({"version": "1.35.4"}));
+            changes_certificate_names =
+                change(&json!({"certificates": {"extra_sans": ["vip.example.test"]}}));
+            imports_then_changes =
+                Scenario { is_imported: true, ..change(&json!({"shutdown_delay": "7s"})) };
+        }
     }
 }
 

@@ -25,8 +25,9 @@ use crate::actions::machines::{Checkpoint, Machines, SimulatedPrograms};
 
 /// Defines one test for each group of scenarios.
 macro_rules! scenarios {
-    ($( $group:ident { $( $name:ident = $scenario:expr; )* } )*) => { $(
+    ($( $(#[$attribute:meta])* $group:ident { $( $name:ident = $scenario:expr; )* } )*) => { $(
         #[tokio::test(start_paused = true)]
+        $(#[$attribute])*
         async fn $group() {
             let all = vec![$( (stringify!($name), $scenario) ),*];
             $crate::tests::fake_engine::inject_faults(all).await;

@@ -27,24 +27,29 @@ use crate::actions::machines::SimulatedPrograms as _;
 /// The largest number of runs that shorten a failing sequence.
 const RETRIES: usize = 40;
 
-/// Each of these seeds has found a fault. They run without retries, which would exceed the time limit of `make test`.
-#[test]
-fn passes_fixed_sequences() {
-    sequences::run([2, 5, 19, 21, 49, 66, 150, 274, 380, 482, 495, 642], 0, InMemory::new);
-}
+mod soak {
+    use super::*;
 
-#[test]
-#[ignore = "run by `make soak`"]
-fn passes_even_seeds_below_1000() {
-    sequences::run((0..1000).step_by(2), RETRIES, InMemory::new)
-        .assert_kinds_succeed(&Kind::ORDINARY, 30);
-}
+    /// Each of these seeds has found a fault. They run without retries, which would exceed the time limit of the test.
+    #[test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "takes minutes to hours")]
+    fn passes_fixed_sequences() {
+        sequences::run([2, 5, 19, 21, 49, 66, 150, 274, 380, 482, 495, 642], 0, InMemory::new);
+    }
 
-#[test]
-#[ignore = "run by `make soak`"]
-fn passes_odd_seeds_below_1000() {
-    sequences::run((1..1000).step_by(2), RETRIES, InMemory::new)
-        .assert_kinds_succeed(&Kind::ORDINARY, 30);
+    #[test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "takes minutes to hours")]
+    fn passes_even_seeds_below_1000() {
+        sequences::run((0..1000).step_by(2), RETRIES, InMemory::new)
+            .assert_kinds_succeed(&Kind::ORDINARY, 30);
+    }
+
+    #[test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "takes minutes to hours")]
+    fn passes_odd_seeds_below_1000() {
+        sequences::run((1..1000).step_by(2), RETRIES, InMemory::new)
+            .assert_kinds_succeed(&Kind::ORDINARY, 30);
+    }
 }
 
 fn address(machine: Machine) -> String {

@@ -96,53 +96,57 @@ impl Workspace {
     }
 }
 
-/// The API server on a keeps its list of one member, because that member is on its own host.
-#[tokio::test(start_paused = true)]
-async fn restarts_api_server_before_its_last_member_goes_down() {
-    let rolling = edited(cluster("ade"), &json!({"election_timeout": "2s"}));
-    for config in [cluster("de"), rolling] {
+mod ci {
+    use super::*;
+
+    /// The API server on a keeps its list of one member, because that member is on its own host.
+    #[tokio::test(start_paused = true)]
+    async fn restarts_api_server_before_its_last_member_goes_down() {
+        let rolling = edited(cluster("ade"), &json!({"election_timeout": "2s"}));
+        for config in [cluster("de"), rolling] {
+            let mut on = Box::pin(Workspace::new(Route::Direct)).await;
+            on.apply_control_plane().await;
+            let before = on.processes();
+            on.apply_etcd(&config).await.unwrap();
+            let after = on.processes();
+            assert_ne!(after[0], before[0]);
+            assert_eq!(after[1..], before[1..]);
+            on.assert_answers(NODES);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refuses_removal_until_api_server_can_restart() {
         let mut on = Box::pin(Workspace::new(Route::Direct)).await;
-        on.apply_control_plane().await;
         let before = on.processes();
-        on.apply_etcd(&config).await.unwrap();
-        let after = on.processes();
-        assert_ne!(after[0], before[0]);
-        assert_eq!(after[1..], before[1..]);
+        let error = on.apply_etcd(&cluster("de")).await.unwrap_err();
+        assert!(error.contains("its unit names no healthy member that stays"), "{error}");
+        assert_eq!(on.processes(), before);
+        on.assert_answers(NODES);
+
+        on.apply_etcd(&cluster("ade")).await.unwrap();
+        on.apply_control_plane().await;
+        on.machines.host(&address('c')).set_unreachable(true);
+        let error = on.apply_etcd(&cluster("de")).await.unwrap_err();
+        assert!(error.contains("too few other API servers"), "{error}");
+        on.assert_answers("ab");
+
+        on.machines.host(&address('c')).set_unreachable(false);
+        on.apply_etcd(&cluster("de")).await.unwrap();
         on.assert_answers(NODES);
     }
-}
 
-#[tokio::test(start_paused = true)]
-async fn refuses_removal_until_api_server_can_restart() {
-    let mut on = Box::pin(Workspace::new(Route::Direct)).await;
-    let before = on.processes();
-    let error = on.apply_etcd(&cluster("de")).await.unwrap_err();
-    assert!(error.contains("its unit names no healthy member that stays"), "{error}");
-    assert_eq!(on.processes(), before);
-    on.assert_answers(NODES);
-
-    on.apply_etcd(&cluster("ade")).await.unwrap();
-    on.apply_control_plane().await;
-    on.machines.host(&address('c')).set_unreachable(true);
-    let error = on.apply_etcd(&cluster("de")).await.unwrap_err();
-    assert!(error.contains("too few other API servers"), "{error}");
-    on.assert_answers("ab");
-
-    on.machines.host(&address('c')).set_unreachable(false);
-    on.apply_etcd(&cluster("de")).await.unwrap();
-    on.assert_answers(NODES);
-}
-
-#[tokio::test(start_paused = true)]
-async fn removes_member_once_proxies_can_use_another() {
-    let mut on = Box::pin(Workspace::new(Route::Proxy)).await;
-    let before = on.processes();
-    on.machines.programs().closed_to_proxies = [address('d'), address('e')].into();
-    let error = on.apply_etcd(&cluster("de")).await.unwrap_err();
-    assert!(error.contains("the etcd proxy of prod on a can use a, but none"), "{error}");
-    on.machines.programs().closed_to_proxies.clear();
-    on.apply_etcd(&cluster("de")).await.unwrap();
-    on.assert_answers(NODES);
-    on.apply_control_plane().await;
-    assert_eq!(on.processes(), before);
+    #[tokio::test(start_paused = true)]
+    async fn removes_member_once_proxies_can_use_another() {
+        let mut on = Box::pin(Workspace::new(Route::Proxy)).await;
+        let before = on.processes();
+        on.machines.programs().closed_to_proxies = [address('d'), address('e')].into();
+        let error = on.apply_etcd(&cluster("de")).await.unwrap_err();
+        assert!(error.contains("the etcd proxy of prod on a can use a, but none"), "{error}");
+        on.machines.programs().closed_to_proxies.clear();
+        on.apply_etcd(&cluster("de")).await.unwrap();
+        on.assert_answers(NODES);
+        on.apply_control_plane().await;
+        assert_eq!(on.processes(), before);
+    }
 }

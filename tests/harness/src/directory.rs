@@ -48,7 +48,7 @@ impl Directory {
     /// Adds a real provider, such as `hashicorp/helm`, to the `dev_overrides`. If it is unavailable, prints why and returns false.
     #[must_use]
     pub fn with_provider(&self, source: &str) -> bool {
-        let Some(directory) = provider(self.engine, source) else { return false };
+        let Some(directory) = provider(source) else { return false };
         self.add_override(source, &directory);
         true
     }
@@ -108,7 +108,12 @@ impl Directory {
 
     /// Returns the provider's binary with these arguments, for the resources of this directory.
     pub fn provider_command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(crate::paths::built().join("terraform-provider-ha"));
+        self.command_of_provider_in(&crate::paths::built(), arguments)
+    }
+
+    /// Like [`Self::provider_command`], for the provider in another directory.
+    pub fn command_of_provider_in(&self, directory: &Path, arguments: &[&str]) -> Command {
+        let mut command = Command::new(directory.join("terraform-provider-ha"));
         command.args(arguments).env("XDG_STATE_HOME", self.path("state-home"));
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command

@@ -11,6 +11,7 @@
     reason = "a test drives processes, fails by panicking, and reports what it leaves out"
 )]
 
+pub mod agent_client;
 pub mod agents;
 pub mod backend;
 pub mod binaries;
@@ -18,6 +19,7 @@ pub mod bind;
 pub mod connection;
 pub mod directory;
 pub mod engine;
+pub mod gateway;
 pub mod guide;
 pub mod hand_made_etcd;
 pub mod lab;
@@ -35,6 +37,7 @@ pub mod release;
 pub mod run;
 pub mod small_disk;
 pub mod spare_disk;
+pub mod versions;
 pub mod workspace;
 
 pub use testkit::skipped;

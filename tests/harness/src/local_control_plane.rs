@@ -14,11 +14,8 @@ use crate::engine::Engine;
 use crate::local_hosts::{LocalHosts, processes_of};
 use crate::processes::{gogc, until_within};
 use crate::run::Run;
+use crate::versions::{ETCD, KUBERNETES};
 
-/// The version of etcd.
-pub const ETCD: &str = "3.7.4";
-/// The version of Kubernetes.
-pub const VERSION: &str = "1.37.3";
 /// The keys of the nodes.
 pub const NODES: [&str; 3] = ["a", "b", "c"];
 /// The port of API servers.
@@ -35,7 +32,8 @@ pub struct ControlPlaneEnv {
 impl ControlPlaneEnv {
     /// Creates the environment. If the binaries are unavailable, prints why and returns `None`.
     pub fn new(engine: Engine) -> Option<Self> {
-        let (etcd, kubernetes) = (binaries("etcd", ETCD)?, binaries("kubernetes", VERSION)?);
+        let (etcd, kubernetes) =
+            (binaries("etcd", ETCD)?, binaries("kubernetes", KUBERNETES.as_str())?);
         let at = Self { hosts: LocalHosts::new(engine, 192) };
         // Put all binaries into one directory, as an offline mirror has them.
         fs::create_dir(at.path("programs")).unwrap();
@@ -69,7 +67,7 @@ impl ControlPlaneEnv {
         self.config(&format!(
             "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
              deletion_protection = false\n  on_destroy = \"purge\"\n  members = {{\n{etcd}  }}\n}}\n\
-             resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
+             resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{KUBERNETES}\"\n  \
              endpoint = \"{endpoint}\"\n  etcd = ha_etcd_cluster.this.access\n  deletion_protection = false\n  \
              {more}\n  nodes = {{\n{nodes}  }}\n}}\n\
              resource \"ha_kubeconfig_file\" \"admin\" {{\n  control_plane = ha_control_plane.this.access\n  \

@@ -11,9 +11,8 @@ use crate::binaries::binaries;
 use crate::engine::Engine;
 use crate::local_hosts::{LocalHosts, processes_of};
 use crate::run::Run;
+use crate::versions::ETCD;
 
-/// The version of etcd.
-pub const VERSION: &str = "3.7.4";
 /// The names of the hosts.
 pub const NODES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
@@ -27,7 +26,7 @@ pub struct Local {
 impl Local {
     /// Creates the environment. If the binaries are unavailable, prints why and returns `None`.
     pub fn new(engine: Engine) -> Option<Self> {
-        let programs = binaries("etcd", VERSION)?;
+        let programs = binaries("etcd", ETCD)?;
         let at = Self { hosts: LocalHosts::new(engine, 64), programs };
         let block = format!(
             "terraform {{\n  required_providers {{\n    ha = {{ source = \"terraform-ha/ha\" }}\n  }}\n}}\n\
@@ -49,7 +48,7 @@ impl Local {
         let member = |it: &&str| self.element(it, self.address(it));
         let members: String = nodes.iter().map(member).collect();
         self.config(&format!(
-            "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  {more}\n  \
+            "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"prod\"\n  version = \"{ETCD}\"\n  {more}\n  \
              members = {{\n{members}  }}\n}}\n"
         ));
     }

@@ -7,6 +7,7 @@ use std::process::Command;
 use crate::directory::Directory;
 use crate::paths;
 use crate::run::Run;
+use crate::versions::{ETCD, KUBERNETES};
 
 /// A configuration directory of the repository. The state and the engine's data are kept in a temporary directory.
 pub struct Published<'a> {
@@ -21,7 +22,11 @@ pub struct Published<'a> {
 impl<'a> Published<'a> {
     /// Installs the configuration's modules and asserts that it is valid. The provider takes binaries from the directory `programs`.
     pub fn new(on: &'a Directory, dir: &'a str, programs: &Path) -> Self {
-        let variables = BTreeMap::from([("artifacts_directory", programs.display().to_string())]);
+        let variables = BTreeMap::from([
+            ("artifacts_directory", programs.display().to_string()),
+            ("etcd_version", ETCD.to_owned()),
+            ("kubernetes_version", KUBERNETES.to_string()),
+        ]);
         let at = Self { on, dir, variables, secret: None };
         at.run("get", &[]).succeeds();
         at.run("validate", &[]).succeeds();

@@ -7,20 +7,17 @@ use std::process::Command;
 use sha2::{Digest as _, Sha256};
 
 use crate::binaries::COMPONENTS;
-use crate::lab::control_plane::VERSION;
+use crate::versions::{KUBERNETES, later_patch};
 
-/// The patch release that [`relabel_kubernetes`] makes the components report.
-pub const LATER_KUBERNETES: &str = "1.37.9";
-
-/// Replaces the components in the mirror `target`, and their checksums, by those in `sources` with the version [`LATER_KUBERNETES`].
+/// Replaces the components in the mirror `target`, and their checksums, by those in `sources` with a [later patch number](later_patch).
 pub fn relabel_kubernetes(sources: &Path, target: &Path) {
     for program in COMPONENTS {
         let file = target.join(program);
         relabel(
             &sources.join(program),
             &file,
-            &format!("v{VERSION}"),
-            &format!("v{LATER_KUBERNETES}"),
+            &format!("v{KUBERNETES}"),
+            &format!("v{}", later_patch(KUBERNETES.as_str())),
         );
         // The old checksum is a link into the cache.
         let sum = target.join(format!("{program}.sha256"));

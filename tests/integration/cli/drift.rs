@@ -3,9 +3,12 @@
 use harness::workspace::Workspace;
 use serde_json::json;
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![reports_and_repairs_drift];
+for_each_engine! {
+    with Workspace::new;
+    reports_and_repairs_drift: terraform in test, tofu in soak;
+}
 
 fn reports_and_repairs_drift(at: &Workspace) {
     at.thing("note = \"hello\"");

@@ -2,9 +2,12 @@
 
 use harness::workspace::Workspace;
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![opens_renews_and_closes_ephemeral_value];
+for_each_engine! {
+    with Workspace::new;
+    opens_renews_and_closes_ephemeral_value: terraform in test, tofu in ci;
+}
 
 fn opens_renews_and_closes_ephemeral_value(at: &Workspace) {
     at.config(

@@ -3,18 +3,19 @@
 use harness::workspace::{Workspace, thing};
 use serde_json::json;
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![
-    records_nothing_after_failed_create,
-    replaces_partly_created_object,
-    saves_partial_update,
-    keeps_object_after_failed_destroy,
-    keeps_state_after_failed_read,
-    stops_between_steps_at_timeout,
-    survives_panic_in_create,
-    keeps_state_after_panic_in_update,
-];
+for_each_engine! {
+    with Workspace::new;
+    records_nothing_after_failed_create: terraform in test, tofu in soak;
+    replaces_partly_created_object: terraform in test, tofu in soak;
+    saves_partial_update: terraform in test, tofu in soak;
+    keeps_object_after_failed_destroy: terraform in test, tofu in soak;
+    keeps_state_after_failed_read: terraform in test, tofu in soak;
+    stops_between_steps_at_timeout: terraform in test, tofu in soak;
+    survives_panic_in_create: terraform in test, tofu in soak;
+    keeps_state_after_panic_in_update: terraform in test, tofu in soak;
+}
 
 fn records_nothing_after_failed_create(at: &Workspace) {
     at.thing("fail = \"create\"");

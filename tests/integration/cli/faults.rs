@@ -10,21 +10,22 @@ use harness::workspace::{Workspace, thing};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::json;
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![
-    stops_update_at_safe_point,
-    replaces_interrupted_create,
-    saves_partial_result_after_sigterm,
-    leaves_no_process_after_second_interrupt,
-    leaves_no_process_after_killed_engine,
-    keeps_state_after_killed_provider,
-    serves_without_encryption,
-    applies_fifty_objects_at_once,
-    serves_eight_engines_at_once,
-    writes_to_engine_log,
-    tolerates_slow_log_reader,
-];
+for_each_engine! {
+    with Workspace::new;
+    stops_update_at_safe_point: terraform in test, tofu in ci;
+    replaces_interrupted_create: terraform in test, tofu in soak;
+    saves_partial_result_after_sigterm: terraform in test, tofu in soak;
+    leaves_no_process_after_second_interrupt: terraform in test, tofu in ci;
+    leaves_no_process_after_killed_engine: terraform in test, tofu in ci;
+    keeps_state_after_killed_provider: terraform in test, tofu in soak;
+    serves_without_encryption: terraform in test, tofu in soak;
+    applies_fifty_objects_at_once: terraform in test, tofu in soak;
+    serves_eight_engines_at_once: terraform in test, tofu in soak;
+    writes_to_engine_log: terraform in test, tofu in soak;
+    tolerates_slow_log_reader: terraform in test, tofu in soak;
+}
 
 /// The number of steps of a `SLOW` operation. No test waits for all of them.
 const STEPS: usize = 400;

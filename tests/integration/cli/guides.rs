@@ -30,44 +30,49 @@ fn is_valid(repository: &Path, configuration: &str) {
     }
 }
 
-#[test]
-fn validates_first_example() {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = fs::read_to_string(repository.join("README.md")).unwrap();
-    let [example] = &blocks(&page, "terraform")[..] else {
-        panic!("expected exactly one example:\n{page}")
-    };
-    is_valid(repository, example);
-}
+mod ci {
+    use super::*;
 
-#[test]
-fn validates_each_example() {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for example in ["floating-ip", "local", "ssh", "stacked"] {
-        let files = fs::read_dir(repository.join("examples").join(example)).unwrap();
-        let files = files.map(|it| it.unwrap().path());
-        let files = files.filter(|path| path.extension().is_some_and(|it| it == "tf"));
-        let texts: Vec<_> = files.map(|it| fs::read_to_string(it).unwrap()).collect();
-        is_valid(repository, &texts.join("\n").replace("\"../../modules/", "\"./modules/"));
+    #[test]
+    fn validates_first_example() {
+        let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let page = fs::read_to_string(repository.join("README.md")).unwrap();
+        let [example] = &blocks(&page, "terraform")[..] else {
+            panic!("expected exactly one example:\n{page}")
+        };
+        is_valid(repository, example);
     }
-}
 
-#[test]
-fn validates_each_guide() {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let pages = fs::read_dir(repository.join("docs/guides")).unwrap().map(|it| it.unwrap().path());
-    let mut checked = Vec::new();
-    for page in pages {
-        let text = fs::read_to_string(&page).unwrap();
-        let name = page.file_stem().unwrap().to_str().unwrap().to_owned();
-        assert!(text.starts_with("---\npage_title: "), "{name}: has no title");
-        let configuration = blocks(&text, "terraform").join("\n");
-        if configuration.is_empty() {
-            continue;
+    #[test]
+    fn validates_each_example() {
+        let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
+        for example in ["floating-ip", "local", "ssh", "stacked"] {
+            let files = fs::read_dir(repository.join("examples").join(example)).unwrap();
+            let files = files.map(|it| it.unwrap().path());
+            let files = files.filter(|path| path.extension().is_some_and(|it| it == "tf"));
+            let texts: Vec<_> = files.map(|it| fs::read_to_string(it).unwrap()).collect();
+            is_valid(repository, &texts.join("\n").replace("\"../../modules/", "\"./modules/"));
         }
-        is_valid(repository, &configuration);
-        checked.push(name);
     }
-    checked.sort();
-    assert_eq!(checked, ["air-gapped", "disaster-recovery", "getting-started", "ssh"]);
+
+    #[test]
+    fn validates_each_guide() {
+        let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let pages =
+            fs::read_dir(repository.join("docs/guides")).unwrap().map(|it| it.unwrap().path());
+        let mut checked = Vec::new();
+        for page in pages {
+            let text = fs::read_to_string(&page).unwrap();
+            let name = page.file_stem().unwrap().to_str().unwrap().to_owned();
+            assert!(text.starts_with("---\npage_title: "), "{name}: has no title");
+            let configuration = blocks(&text, "terraform").join("\n");
+            if configuration.is_empty() {
+                continue;
+            }
+            is_valid(repository, &configuration);
+            checked.push(name);
+        }
+        checked.sort();
+        assert_eq!(checked, ["air-gapped", "disaster-recovery", "getting-started", "ssh"]);
+    }
 }

@@ -5,15 +5,16 @@ use std::fs;
 use harness::workspace::{Workspace, thing};
 use serde_json::{Value, json};
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![
-    imports_by_command,
-    imports_by_block,
-    imports_by_identity,
-    generates_matching_configuration,
-    refuses_import_of_missing_object,
-];
+for_each_engine! {
+    with Workspace::new;
+    imports_by_command: terraform in test, tofu in ci;
+    imports_by_block: terraform in test, tofu in ci;
+    imports_by_identity: terraform in test, tofu in ci;
+    generates_matching_configuration: terraform in test, tofu in ci;
+    refuses_import_of_missing_object: terraform in test, tofu in ci;
+}
 
 /// Creates an object, deletes the state file, and returns the object's configuration.
 fn existing(at: &Workspace) -> String {

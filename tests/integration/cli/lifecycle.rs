@@ -5,17 +5,18 @@ use std::fs;
 use harness::workspace::Workspace;
 use serde_json::json;
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![
-    creates_updates_and_destroys,
-    plans_defaults,
-    replaces_for_other_name,
-    creates_before_destroy,
-    replaces_on_taint_and_flag,
-    recreates_deleted_object,
-    reads_data_source,
-];
+for_each_engine! {
+    with Workspace::new;
+    creates_updates_and_destroys: terraform in test, tofu in ci;
+    plans_defaults: terraform in test, tofu in soak;
+    replaces_for_other_name: terraform in test, tofu in soak;
+    creates_before_destroy: terraform in test, tofu in soak;
+    replaces_on_taint_and_flag: terraform in test, tofu in soak;
+    recreates_deleted_object: terraform in test, tofu in soak;
+    reads_data_source: terraform in test, tofu in soak;
+}
 
 fn creates_updates_and_destroys(at: &Workspace) {
     at.thing("note = \"hello\"");

@@ -3,17 +3,18 @@
 use harness::workspace::Workspace;
 use serde_json::json;
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![
-    explains_refused_change,
-    names_attribute_of_invalid_value,
-    checks_late_value_in_apply,
-    names_nested_path,
-    warns_of_deprecated_attribute,
-    refuses_move_from_other_type,
-    names_missing_provider_attribute,
-];
+for_each_engine! {
+    with Workspace::new;
+    explains_refused_change: terraform in test, tofu in soak;
+    names_attribute_of_invalid_value: terraform in test, tofu in soak;
+    checks_late_value_in_apply: terraform in test, tofu in soak;
+    names_nested_path: terraform in test, tofu in soak;
+    warns_of_deprecated_attribute: terraform in test, tofu in soak;
+    refuses_move_from_other_type: terraform in test, tofu in ci;
+    names_missing_provider_attribute: terraform in test, tofu in soak;
+}
 
 fn explains_refused_change(at: &Workspace) {
     at.thing("");

@@ -1,7 +1,7 @@
 //! End-to-end tests in which real Terraform and OpenTofu binaries drive the test provider.
 //!
-//! Each test is a function of a [`Workspace`](workspace::Workspace), and is generated once for each engine. Where OpenTofu behaves like
-//! Terraform, only `make soak` runs the OpenTofu variant (`.config/nextest.toml`). The environment variables TERRAFORM and TOFU name the
+//! Each test is a function of a [`Workspace`](harness::workspace::Workspace), and is generated once for each engine. Where OpenTofu behaves like
+//! Terraform, only `make soak` runs the OpenTofu variant. The environment variables TERRAFORM and TOFU name the
 //! binaries; the defaults are `terraform` and `tofu` on PATH. Tests of processes read /proc, and are skipped on systems without it.
 
 mod drift;
@@ -20,6 +20,3 @@ mod secrets;
 mod unknowns;
 mod upgrades;
 mod values;
-
-// `for_each_engine!` refers to `workspace` through this module.
-use harness::workspace;

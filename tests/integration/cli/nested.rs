@@ -3,9 +3,13 @@
 use harness::workspace::Workspace;
 use serde_json::{Value, json};
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![updates_map_elements_in_place, updates_collections_in_place,];
+for_each_engine! {
+    with Workspace::new;
+    updates_map_elements_in_place: terraform in test, tofu in soak;
+    updates_collections_in_place: terraform in test, tofu in soak;
+}
 
 fn updates_map_elements_in_place(at: &Workspace) {
     at.thing(

@@ -2,13 +2,14 @@
 
 use harness::workspace::Workspace;
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![
-    refuses_destroy_in_plan,
-    refuses_replacement_in_plan,
-    refuses_forced_replacement_in_apply,
-];
+for_each_engine! {
+    with Workspace::new;
+    refuses_destroy_in_plan: terraform in test, tofu in soak;
+    refuses_replacement_in_plan: terraform in test, tofu in soak;
+    refuses_forced_replacement_in_apply: terraform in test, tofu in soak;
+}
 
 const REFUSAL: &str = "Error: The thing is protected";
 

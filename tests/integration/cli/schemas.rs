@@ -3,9 +3,12 @@
 use harness::workspace::Workspace;
 use serde_json::Value;
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![lists_schemas_as_json];
+for_each_engine! {
+    with Workspace::new;
+    lists_schemas_as_json: terraform in test, tofu in ci;
+}
 
 fn lists_schemas_as_json(at: &Workspace) {
     let listed = at.run(&["providers", "schema", "-json"]).succeeds().json();

@@ -4,9 +4,13 @@ use std::fs;
 
 use harness::workspace::Workspace;
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![hides_sensitive_value, never_stores_write_only_value,];
+for_each_engine! {
+    with Workspace::new;
+    hides_sensitive_value: terraform in test, tofu in ci;
+    never_stores_write_only_value: terraform in test, tofu in ci;
+}
 
 fn hides_sensitive_value(at: &Workspace) {
     let with = |secret: &str| {

@@ -3,15 +3,16 @@
 use harness::workspace::{Workspace, thing};
 use serde_json::json;
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![
-    plans_dependent_objects,
-    accepts_unknown_elements,
-    accepts_unknown_objects,
-    accepts_unknown_provider_configuration,
-    keeps_state_while_provider_is_unknown,
-];
+for_each_engine! {
+    with Workspace::new;
+    plans_dependent_objects: terraform in test, tofu in ci;
+    accepts_unknown_elements: terraform in test, tofu in ci;
+    accepts_unknown_objects: terraform in test, tofu in ci;
+    accepts_unknown_provider_configuration: terraform in test, tofu in ci;
+    keeps_state_while_provider_is_unknown: terraform in test, tofu in ci;
+}
 
 fn plans_dependent_objects(at: &Workspace) {
     let chain = |note: &str| {

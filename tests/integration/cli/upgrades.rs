@@ -6,14 +6,15 @@ use harness::engine::Engine;
 use harness::workspace::Workspace;
 use serde_json::{Value, json};
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![
-    reads_states_of_all_versions,
-    ignores_unknown_key_in_state,
-    refuses_later_state_version,
-    moves_from_other_registry,
-];
+for_each_engine! {
+    with Workspace::new;
+    reads_states_of_all_versions: terraform in test, tofu in ci;
+    ignores_unknown_key_in_state: terraform in test, tofu in ci;
+    refuses_later_state_version: terraform in test, tofu in ci;
+    moves_from_other_registry: terraform in test, tofu in ci;
+}
 
 /// The configuration that all of `STATES` belong to.
 const CONFIG: &str = include_str!("../../fixtures/state/probe_thing.tf");

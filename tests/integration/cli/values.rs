@@ -3,9 +3,13 @@
 use harness::workspace::{Workspace, thing};
 use serde_json::json;
 
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![numbers_stay_exact, changes_type_of_dynamic_attribute];
+for_each_engine! {
+    with Workspace::new;
+    numbers_stay_exact: terraform in test, tofu in ci;
+    changes_type_of_dynamic_attribute: terraform in test, tofu in ci;
+}
 
 fn numbers_stay_exact(at: &Workspace) {
     // Most of these numbers have no exact representation as a float or a 64-bit integer.

@@ -21,35 +21,38 @@ fn accepts(on: &ControlPlaneEnv, token: &str) -> bool {
     output.unwrap().status.success()
 }
 
-/// Walks through the stages and back. Tokens that are valid in both neighbouring stages are valid throughout a rolling restart.
-#[test]
-#[ignore = "restarts an API server five times; `make soak` runs it"]
-fn moves_to_another_issuer_without_rejecting_tokens() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    let stage = |signer: &str, additional: &[&str]| {
-        configure(&on, signer, additional);
-        on.apply_until_clean();
-        on.kubectl("a", &["create", "token", "it"])
-    };
-    on.spec(&["a"], "shutdown_delay = \"0s\"", "");
-    on.apply();
-    on.kubectl("a", &["create", "serviceaccount", "it"]);
-    let original = on.kubectl("a", &["create", "token", "it"]);
-    configure(&on, NEW, &[OLD]);
-    on.plan_fails().prints("do not accept the new service account issuer yet");
+mod soak {
+    use super::*;
 
-    let prepared = stage(OLD, &[NEW]);
-    assert!(accepts(&on, &original));
-    let switched = stage(NEW, &[OLD]);
-    assert!([&original, &prepared, &switched].iter().all(|it| accepts(&on, it)));
-    let discovery = on.kubectl("a", &["get", "--raw", "/.well-known/openid-configuration"]);
-    assert!(discovery.contains(&format!("\"issuer\":\"{NEW}\"")), "{discovery}");
-    let finished = stage(NEW, &[]);
-    assert!(accepts(&on, &switched) && !accepts(&on, &original) && !accepts(&on, &prepared));
+    /// Walks through the stages and back. Tokens that are valid in both neighbouring stages are valid throughout a rolling restart.
+    #[test]
+    fn moves_to_another_issuer_without_rejecting_tokens() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        let stage = |signer: &str, additional: &[&str]| {
+            configure(&on, signer, additional);
+            on.apply_until_clean();
+            on.kubectl("a", &["create", "token", "it"])
+        };
+        on.spec(&["a"], "shutdown_delay = \"0s\"", "");
+        on.apply();
+        on.kubectl("a", &["create", "serviceaccount", "it"]);
+        let original = on.kubectl("a", &["create", "token", "it"]);
+        configure(&on, NEW, &[OLD]);
+        on.plan_fails().prints("do not accept the new service account issuer yet");
 
-    // An API server that has not restarted yet accepts the tokens of the next stage.
-    stage(NEW, &[OLD]);
-    assert!(accepts(&on, &finished));
-    stage(OLD, &[NEW]);
-    assert!(accepts(&on, &switched));
+        let prepared = stage(OLD, &[NEW]);
+        assert!(accepts(&on, &original));
+        let switched = stage(NEW, &[OLD]);
+        assert!([&original, &prepared, &switched].iter().all(|it| accepts(&on, it)));
+        let discovery = on.kubectl("a", &["get", "--raw", "/.well-known/openid-configuration"]);
+        assert!(discovery.contains(&format!("\"issuer\":\"{NEW}\"")), "{discovery}");
+        let finished = stage(NEW, &[]);
+        assert!(accepts(&on, &switched) && !accepts(&on, &original) && !accepts(&on, &prepared));
+
+        // An API server that has not restarted yet accepts the tokens of the next stage.
+        stage(NEW, &[OLD]);
+        assert!(accepts(&on, &finished));
+        stage(OLD, &[NEW]);
+        assert!(accepts(&on, &switched));
+    }
 }

@@ -6,7 +6,8 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use harness::engine::Engine;
-use harness::local_control_plane::{ControlPlaneEnv, ETCD, VERSION};
+use harness::local_control_plane::ControlPlaneEnv;
+use harness::versions::{ETCD, KUBERNETES};
 
 use crate::control_plane::login::Dex;
 use crate::control_plane::monitoring::{self, HAPROXY_TOKEN};
@@ -25,7 +26,7 @@ module "it" {{
   source              = "./modules/control-plane"
   name                = "prod"
   etcd_version        = "{ETCD}"
-  kubernetes_version  = "{VERSION}"
+  kubernetes_version  = "{KUBERNETES}"
   endpoint            = "{address}:8443"
   hosts               = {{ a = {{ address = "{address}", transport = "local", root = "{root}" }} }}
   deletion_protection = false
@@ -66,48 +67,52 @@ const LATER: &str = r#"
   pod_cidrs     = ["10.244.0.0/16", "fd01::/56"]
 "#;
 
-#[test]
-fn logs_in_admits_and_monitors() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    let Some(dex) = Dex::start(&on) else { return };
-    symlink(Path::new(env!("CARGO_MANIFEST_DIR")).join("modules"), on.path("modules")).unwrap();
-    // An audit webhook that accepts connections and never responds. It is closed later in the test.
-    let webhook = TcpListener::bind((on.number(41), 0)).unwrap();
-    configure(&on, &webhook, "");
-    assert!(on.bare().arg("get").output().unwrap().status.success());
-    on.apply();
+mod soak {
+    use super::*;
 
-    let (before, authentication) = (on.components("a"), dex.authentication());
-    dex.refuses_trailing_slash(&on, |it| configure(&on, &webhook, it));
-    configure(&on, &webhook, &authentication);
-    on.apply_until_clean();
-    dex.grants_rights_of_group(&on);
-    let ca = format!("--certificate-authority={}", on.path("api.crt").display());
-    on.until_kubectl(
-        "a",
-        &[&ca, "--tls-server-name=k8s.example.test", "get", "--raw", "/readyz"],
-        "ok",
-    );
-    assert!(!on.state().to_string().contains("PRIVATE KEY"));
-    assert_eq!(on.components("a"), before, "an issuer and a certificate restart nothing");
-    webhook.set_nonblocking(true).unwrap();
-    harness::processes::until("audit events are sent", || webhook.accept().ok());
+    #[test]
+    fn logs_in_admits_and_monitors() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        let Some(dex) = Dex::start(&on) else { return };
+        symlink(Path::new(env!("CARGO_MANIFEST_DIR")).join("modules"), on.path("modules")).unwrap();
+        // An audit webhook that accepts connections and never responds. It is closed later in the test.
+        let webhook = TcpListener::bind((on.number(41), 0)).unwrap();
+        configure(&on, &webhook, "");
+        assert!(on.bare().arg("get").output().unwrap().status.success());
+        on.apply();
 
-    // The API server restarts while its issuer is down.
-    configure(&on, &webhook, &format!("{authentication}{LATER}"));
-    drop((dex, webhook));
-    on.apply_until_clean();
-    on.until_kubectl("a", &["get", "sa", "default", "-o", "name"], "serviceaccount/default");
-    let refused = on.ask("a", &["run", "it", "--image=none", "--privileged"]);
-    let message = String::from_utf8_lossy(&refused.stderr);
-    assert!(message.contains("violates PodSecurity \"baseline"), "{message}");
+        let (before, authentication) = (on.components("a"), dex.authentication());
+        dex.refuses_trailing_slash(&on, |it| configure(&on, &webhook, it));
+        configure(&on, &webhook, &authentication);
+        on.apply_until_clean();
+        dex.grants_rights_of_group(&on);
+        let ca = format!("--certificate-authority={}", on.path("api.crt").display());
+        on.until_kubectl(
+            "a",
+            &[&ca, "--tls-server-name=k8s.example.test", "get", "--raw", "/readyz"],
+            "ok",
+        );
+        assert!(!on.state().to_string().contains("PRIVATE KEY"));
+        assert_eq!(on.components("a"), before, "an issuer and a certificate restart nothing");
+        webhook.set_nonblocking(true).unwrap();
+        harness::processes::until("audit events are sent", || webhook.accept().ok());
 
-    let ranges = ["get", "servicecidr", "kubernetes", "-o", "jsonpath={.spec.cidrs[*]}"];
-    on.until_kubectl("a", &ranges, "10.96.0.0/12 fd00::/108");
-    let service = ["create", "service", "clusterip", "six", "--tcp=80", "--clusterip=fd00::99"];
-    on.until_kubectl("a", &service, "service/six created");
+        // The API server restarts while its issuer is down.
+        configure(&on, &webhook, &format!("{authentication}{LATER}"));
+        drop((dex, webhook));
+        on.apply_until_clean();
+        on.until_kubectl("a", &["get", "sa", "default", "-o", "name"], "serviceaccount/default");
+        let refused = on.ask("a", &["run", "it", "--image=none", "--privileged"]);
+        let message = String::from_utf8_lossy(&refused.stderr);
+        assert!(message.contains("violates PodSecurity \"baseline"), "{message}");
 
-    monitoring::refuses_other_clients(&on);
-    monitoring::scrapes_every_component(&on);
-    on.destroy_all();
+        let ranges = ["get", "servicecidr", "kubernetes", "-o", "jsonpath={.spec.cidrs[*]}"];
+        on.until_kubectl("a", &ranges, "10.96.0.0/12 fd00::/108");
+        let service = ["create", "service", "clusterip", "six", "--tcp=80", "--clusterip=fd00::99"];
+        on.until_kubectl("a", &service, "service/six created");
+
+        monitoring::refuses_other_clients(&on);
+        monitoring::scrapes_every_component(&on);
+        on.destroy_all();
+    }
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use harness::local_control_plane::ControlPlaneEnv;
+use harness::versions::KUBERNETES;
 
 const CREDENTIALS: &str = r#"
 ephemeral "ha_kubeconfig" "eve" {
@@ -40,7 +41,7 @@ pub(super) fn issues_credentials_outside_state(on: &ControlPlaneEnv) {
     on.apply();
     let status = on.state()["outputs"]["status"]["value"].clone();
     assert_eq!(status["ready"], true, "{status}");
-    assert_eq!(status["nodes"]["a"]["version"], "1.37.3", "{status}");
+    assert_eq!(status["nodes"]["a"]["version"], KUBERNETES.as_str(), "{status}");
     assert!(status["scheduler_leader"].as_str().is_some_and(|it| it.contains('_')), "{status}");
 
     // Without `groups`, the ephemeral resource reports the default group.

@@ -8,9 +8,10 @@ use std::time::Duration;
 use harness::engine::Engine;
 use harness::guide::{blocks, shell};
 use harness::hand_made_etcd::HandMadeEtcd;
-use harness::local_control_plane::{ControlPlaneEnv, ETCD, PORT, VERSION};
+use harness::local_control_plane::{ControlPlaneEnv, PORT};
 use harness::paths;
 use harness::processes::{Daemon, stdout_of, until_within};
+use harness::versions::{ETCD, KUBERNETES};
 
 const GUIDE: &str = include_str!("../../../docs/guides/disaster-recovery.md");
 const SECTION: &str = "## Restore a snapshot of another tool";
@@ -60,7 +61,7 @@ fn start_api_server(on: &ControlPlaneEnv, etcd: &HandMadeEtcd) -> Daemon {
 fn configure(on: &ControlPlaneEnv, block: &str) {
     let arguments = format!(
         "source = \"./modules/control-plane\"\n  name = \"prod\"\n  etcd_version = \"{ETCD}\"\n  \
-         kubernetes_version = \"{VERSION}\"\n  endpoint = \"{address}:{PORT}\"\n  \
+         kubernetes_version = \"{KUBERNETES}\"\n  endpoint = \"{address}:{PORT}\"\n  \
          hosts = {{ a = {{ address = \"{address}\", transport = \"local\", root = \"{root}\" }} }}\n  \
          backup = {{ schedule = \"@yearly\", directory = \"/srv/etcd\", retention = {{ last = 9 }} }}\n  \
          deletion_protection = false\n  on_destroy = \"purge\"",
@@ -83,61 +84,66 @@ fn first_snapshot(on: &ControlPlaneEnv) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-#[test]
-#[ignore = "two API servers in turn take over a minute; `make soak` runs it"]
-fn restores_hand_made_cluster_through_module() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    let local = |block: &str| block.replace("/safe/place", on.path("old").to_str().unwrap());
-    let programs = on.path("programs");
-    fs::create_dir(on.path("old")).unwrap();
-    let etcd = HandMadeEtcd::start(&programs, on.number(50), &on.path("old/etcd"));
-    let api_server = start_api_server(&on, &etcd);
-    let create = |arguments: &[&str]| stdout_of(old_kubectl(&on, &["create"]).args(arguments));
-    create(&["namespace", "shop"]);
-    create(&["configmap", "menu", "-n", "shop", "--from-literal=fruit=apple"]);
-    create(&["secret", "generic", "cave", "-n", "shop", "--from-literal=word=Sesame"]);
-    assert!(etcd.etcdctl(&["get", "/registry/secrets/shop/cave"]).contains("Sesame"));
-    drop(api_server);
-    let save = local(blocks(GUIDE, SECTION, "shell")[0]);
-    stdout_of(shell(&save, &on.path("old"), &programs).env("ETCDCTL_ENDPOINTS", &etcd.endpoint));
-    drop(etcd);
+mod soak {
+    use super::*;
 
-    let module = local(blocks(GUIDE, SECTION, "hcl")[0]);
-    configure(&on, &module);
-    symlink(paths::repository().join("modules"), on.path("modules")).unwrap();
-    on.run(&["get"]).succeeds();
-    on.apply_until_clean().prints("Unencrypted Secrets in the snapshot: 1.");
-    let read = |kind: &str, name: &str, key: &str| {
-        on.kubectl(
-            "a",
-            &["get", kind, name, "-n", "shop", "-o", &format!("jsonpath={{.data.{key}}}")],
-        )
-    };
-    assert_eq!(read("configmap", "menu", "fruit"), "apple");
-    // "Sesame" in base64.
-    assert_eq!(read("secret", "cave", "word"), "U2VzYW1l");
-    // The controllers work with the restored data.
-    let account = ["get", "serviceaccount", "default", "-n", "shop", "-o", "name"];
-    on.until_kubectl("a", &account, "serviceaccount/default");
+    #[test]
+    fn restores_hand_made_cluster_through_module() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        let local = |block: &str| block.replace("/safe/place", on.path("old").to_str().unwrap());
+        let programs = on.path("programs");
+        fs::create_dir(on.path("old")).unwrap();
+        let etcd = HandMadeEtcd::start(&programs, on.number(50), &on.path("old/etcd"));
+        let api_server = start_api_server(&on, &etcd);
+        let create = |arguments: &[&str]| stdout_of(old_kubectl(&on, &["create"]).args(arguments));
+        create(&["namespace", "shop"]);
+        create(&["configmap", "menu", "-n", "shop", "--from-literal=fruit=apple"]);
+        create(&["secret", "generic", "cave", "-n", "shop", "--from-literal=word=Sesame"]);
+        assert!(etcd.etcdctl(&["get", "/registry/secrets/shop/cave"]).contains("Sesame"));
+        drop(api_server);
+        let save = local(blocks(GUIDE, SECTION, "shell")[0]);
+        stdout_of(
+            shell(&save, &on.path("old"), &programs).env("ETCDCTL_ENDPOINTS", &etcd.endpoint),
+        );
+        drop(etcd);
 
-    // Only the new control plane binds this group, so the first snapshot was taken after the control plane was created.
-    let snapshot = first_snapshot(&on);
-    for text in ["/registry/configmaps/shop/menu", "ha:cluster-admins"] {
-        assert!(snapshot.contains(text), "the first snapshot lacks {text}");
+        let module = local(blocks(GUIDE, SECTION, "hcl")[0]);
+        configure(&on, &module);
+        symlink(paths::repository().join("modules"), on.path("modules")).unwrap();
+        on.run(&["get"]).succeeds();
+        on.apply_until_clean().prints("Unencrypted Secrets in the snapshot: 1.");
+        let read = |kind: &str, name: &str, key: &str| {
+            on.kubectl(
+                "a",
+                &["get", kind, name, "-n", "shop", "-o", &format!("jsonpath={{.data.{key}}}")],
+            )
+        };
+        assert_eq!(read("configmap", "menu", "fruit"), "apple");
+        // "Sesame" in base64.
+        assert_eq!(read("secret", "cave", "word"), "U2VzYW1l");
+        // The controllers work with the restored data.
+        let account = ["get", "serviceaccount", "default", "-n", "shop", "-o", "name"];
+        on.until_kubectl("a", &account, "serviceaccount/default");
+
+        // Only the new control plane binds this group, so the first snapshot was taken after the control plane was created.
+        let snapshot = first_snapshot(&on);
+        for text in ["/registry/configmaps/shop/menu", "ha:cluster-admins"] {
+            assert!(snapshot.contains(text), "the first snapshot lacks {text}");
+        }
+
+        // The guide's rotation encrypts the Secret that the old cluster stored in plain text.
+        let rotation = blocks(GUIDE, SECTION, "hcl")[1];
+        configure(&on, &module.replace("# …", &format!("# …\n  {rotation}")));
+        on.apply_until_clean();
+        let keys = on.root("a").join("etc/etcd-prod");
+        let stored = stdout_of(
+            Command::new(programs.join("etcdctl"))
+                .arg(format!("--endpoints=https://{}:2379", on.address("a")))
+                .args(["--cacert=ca.crt", "--cert=server.crt", "--key=server.key"])
+                .args(["get", "/registry/secrets/shop/cave", "--print-value-only"])
+                .current_dir(keys),
+        );
+        assert!(stored.starts_with("k8s:enc:secretbox:"), "{stored}");
+        on.destroy_all();
     }
-
-    // The guide's rotation encrypts the Secret that the old cluster stored in plain text.
-    let rotation = blocks(GUIDE, SECTION, "hcl")[1];
-    configure(&on, &module.replace("# …", &format!("# …\n  {rotation}")));
-    on.apply_until_clean();
-    let keys = on.root("a").join("etc/etcd-prod");
-    let stored = stdout_of(
-        Command::new(programs.join("etcdctl"))
-            .arg(format!("--endpoints=https://{}:2379", on.address("a")))
-            .args(["--cacert=ca.crt", "--cert=server.crt", "--key=server.key"])
-            .args(["get", "/registry/secrets/shop/cave", "--print-value-only"])
-            .current_dir(keys),
-    );
-    assert!(stored.starts_with("k8s:enc:secretbox:"), "{stored}");
-    on.destroy_all();
 }

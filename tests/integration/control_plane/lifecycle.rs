@@ -4,6 +4,7 @@ use std::fs;
 
 use harness::engine::Engine;
 use harness::local_control_plane::{ControlPlaneEnv, NODES};
+use harness::versions::{KUBERNETES, later_patch};
 use rustix::process::{Signal, kill_process};
 
 const WORKLOAD: &str = r"
@@ -19,37 +20,42 @@ spec:
       containers: [{name: web, image: registry.example.test/web}]
 ";
 
-#[test]
-fn creates_changes_repairs_and_destroys_control_plane() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    on.spec(&NODES, "", "");
-    on.plan()
-        .prints("start the first API servers on a, b, c")
-        .prints("start kube-controller-manager, kube-scheduler on a, b, c")
-        .never_prints("record the applied configuration");
-    on.apply_until_clean();
-    let state = on.attributes();
-    assert_eq!(state["api_servers"]["b"], format!("{}:6443", on.address("b")));
-    assert_eq!(state["access"]["id"], state["id"]);
+mod ci {
+    use super::*;
 
-    objects_match_on_all_nodes(&on);
-    only_health_endpoints_are_anonymous(&on);
-    controllers_work(&on);
-    an_argument_restarts_its_component_alone(&on);
-    a_version_without_programs_restarts_nothing(&on);
-    an_added_encryption_key_is_kept(&on);
-    a_node_that_died_is_repaired(&on);
-    an_unencrypted_secret_is_encrypted_again(&on);
+    #[test]
+    fn creates_changes_repairs_and_destroys_control_plane() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        on.spec(&NODES, "", "");
+        on.plan()
+            .prints("start the first API servers on a, b, c")
+            .prints("start kube-controller-manager, kube-scheduler on a, b, c")
+            .never_prints("record the applied configuration");
+        on.apply_until_clean();
+        let state = on.attributes();
+        assert_eq!(state["api_servers"]["b"], format!("{}:6443", on.address("b")));
+        assert_eq!(state["access"]["id"], state["id"]);
 
-    let text = fs::read_to_string(on.root("a").join("var/log/kubernetes-prod/audit.log")).unwrap();
-    assert!(text.contains("\"resource\":\"secrets\""), "the log has no Secret");
-    assert!(!text.contains("Sesame"), "the log has the content of a Secret");
-    assert!(!text.contains("\"requestURI\":\"/readyz\""), "the log has health checks");
+        objects_match_on_all_nodes(&on);
+        only_health_endpoints_are_anonymous(&on);
+        controllers_work(&on);
+        an_argument_restarts_its_component_alone(&on);
+        a_version_without_programs_restarts_nothing(&on);
+        an_added_encryption_key_is_kept(&on);
+        a_node_that_died_is_repaired(&on);
+        an_unencrypted_secret_is_encrypted_again(&on);
 
-    on.destroy_all().prints("The keys of the control plane were kept");
-    for node in NODES {
-        assert_eq!(on.processes(node, "kube-"), [], "{node}");
-        assert!(!on.root(node).join("etc/kubernetes-prod").exists(), "{node}");
+        let text =
+            fs::read_to_string(on.root("a").join("var/log/kubernetes-prod/audit.log")).unwrap();
+        assert!(text.contains("\"resource\":\"secrets\""), "the log has no Secret");
+        assert!(!text.contains("Sesame"), "the log has the content of a Secret");
+        assert!(!text.contains("\"requestURI\":\"/readyz\""), "the log has health checks");
+
+        on.destroy_all().prints("The keys of the control plane were kept");
+        for node in NODES {
+            assert_eq!(on.processes(node, "kube-"), [], "{node}");
+            assert!(!on.root(node).join("etc/kubernetes-prod").exists(), "{node}");
+        }
     }
 }
 
@@ -125,7 +131,7 @@ fn a_version_without_programs_restarts_nothing(on: &ControlPlaneEnv) {
     let before = NODES.map(|it| on.components(it));
     fs::rename(on.path("programs/kube-apiserver"), on.path("server")).unwrap();
     let text = fs::read_to_string(on.path("main.tf")).unwrap();
-    on.config(&text.replace("1.37.3", "1.37.4"));
+    on.config(&text.replace(KUBERNETES.as_str(), &later_patch(KUBERNETES.as_str())));
     on.apply_fails().prints("kube-apiserver").prints("No such file or directory");
     assert_eq!(NODES.map(|it| on.components(it)), before);
     fs::rename(on.path("server"), on.path("programs/kube-apiserver")).unwrap();

@@ -23,7 +23,7 @@ impl Dex {
         fs::write(on.path("dex.crt"), made.cert.pem()).unwrap();
         fs::write(on.path("dex.key"), made.signing_key.serialize_pem()).unwrap();
         let address = format!("{}:5556", on.number(40));
-        let mut command = Command::new(binaries("dex", "2.13.0")?.join("dex"));
+        let mut command = Command::new(binaries("dex", "default")?.join("dex"));
         command.args([&address, "dex.crt", "dex.key"]).current_dir(on.path(""));
         let dex = Self { url: format!("https://{address}"), _process: Daemon::start(&mut command) };
         until("Dex listens", || TcpStream::connect(&address).ok());

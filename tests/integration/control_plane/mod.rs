@@ -1,7 +1,6 @@
 //! End-to-end tests of control planes with Terraform or OpenTofu, local hosts, real etcd and real Kubernetes.
 //!
-//! Without the binaries (`scripts/lab/binaries kubernetes 1.37.3`, and etcd 3.7.4) the tests print a notice and are skipped, or fail if
-//! the environment variable CI is set. Each scenario runs with one engine: faster tests cover the differences between engines.
+//! Each scenario runs with one engine: faster tests cover the differences between engines.
 
 mod account_issuers;
 mod ca_rotation;

@@ -8,6 +8,7 @@ use std::os::unix::fs::symlink;
 use harness::directory::Directory;
 use harness::engine::Engine;
 use harness::paths::repository;
+use harness::versions::{KUBERNETES, fill, minor};
 use serde_json::{Map, Value};
 
 /// A valid value for every variable. Each secret contains the word `sesame`.
@@ -38,7 +39,7 @@ resource "terraform_data" "listener" {
 "#;
 
 fn inputs() -> Map<String, Value> {
-    serde_json::from_str(INPUTS).unwrap()
+    serde_json::from_str(&fill(INPUTS).replace("@MINOR@", minor(KUBERNETES.as_str()))).unwrap()
 }
 
 /// Returns the names of the blocks of one kind in a file of the module.
@@ -113,65 +114,76 @@ fn has_value_for_every_variable() {
     assert_eq!(inputs().keys().cloned().collect::<BTreeSet<_>>(), declared("variable"));
 }
 
-#[test]
-fn plans_with_sensitive_and_unknown_inputs() {
-    plans_with_hidden_inputs(Engine::Terraform, &[0, 2]);
-}
+mod ci {
+    use super::*;
 
-#[test]
-fn plans_with_sensitive_and_unknown_inputs_with_tofu() {
-    plans_with_hidden_inputs(Engine::Tofu, &[0, usize::MAX]);
-}
-
-#[test]
-fn gives_workers_their_addresses_and_keeps_others_known() {
-    let on = directory(Engine::Terraform);
-    let render = |name: &str, value: &Value| {
-        match name {
-        "addresses" => {
-            r#"{ w1 = "192.0.2.41", g1 = "192.0.2.42", c = ["192.0.2.33"][terraform_data.later.output] }"#.to_owned()
-        }
-        _ => value.to_string(),
+    #[test]
+    fn plans_with_sensitive_and_unknown_inputs() {
+        plans_with_hidden_inputs(Engine::Terraform, &[0, 2]);
     }
-    };
-    configure(&on, render, "");
-    on.run(&["plan", "-out=plan"]).succeeds();
-    let plan = on.run(&["show", "-json", "plan"]).succeeds().json();
-    let change = |address: &str| {
-        let mut all = plan["resource_changes"].as_array().unwrap().iter();
-        let address = format!("module.it.{address}");
-        all.find(|it| it["address"] == address).unwrap()["change"].clone()
-    };
-    for (pool, node, address) in [("workers", "w1", "192.0.2.41"), ("gpu", "g1", "192.0.2.42")] {
-        for resource in
-            [format!("ha_node_pool.this[\"{pool}\"]"), "ha_maintenance.this[0]".to_owned()]
+
+    #[test]
+    fn gives_workers_their_addresses_and_keeps_others_known() {
+        let on = directory(Engine::Terraform);
+        let render = |name: &str, value: &Value| {
+            match name {
+            "addresses" => {
+                r#"{ w1 = "192.0.2.41", g1 = "192.0.2.42", c = ["192.0.2.33"][terraform_data.later.output] }"#.to_owned()
+            }
+            _ => value.to_string(),
+        }
+        };
+        configure(&on, render, "");
+        on.run(&["plan", "-out=plan"]).succeeds();
+        let plan = on.run(&["show", "-json", "plan"]).succeeds().json();
+        let change = |address: &str| {
+            let mut all = plan["resource_changes"].as_array().unwrap().iter();
+            let address = format!("module.it.{address}");
+            all.find(|it| it["address"] == address).unwrap()["change"].clone()
+        };
+        for (pool, node, address) in [("workers", "w1", "192.0.2.41"), ("gpu", "g1", "192.0.2.42")]
         {
-            assert_eq!(change(&resource)["after"]["nodes"][node]["address"], address);
+            for resource in
+                [format!("ha_node_pool.this[\"{pool}\"]"), "ha_maintenance.this[0]".to_owned()]
+            {
+                assert_eq!(change(&resource)["after"]["nodes"][node]["address"], address);
+            }
         }
+        let etcd = change("ha_etcd_cluster.this");
+        let is_unknown = |name: &str| etcd["after_unknown"]["members"][name]["address"] == true;
+        assert_eq!(["a", "b", "c"].map(is_unknown), [false, false, true]);
     }
-    let etcd = change("ha_etcd_cluster.this");
-    let is_unknown = |name: &str| etcd["after_unknown"]["members"][name]["address"] == true;
-    assert_eq!(["a", "b", "c"].map(is_unknown), [false, false, true]);
+
+    /// A snapshot that is taken before the API servers have started contains nothing.
+    #[test]
+    fn takes_first_snapshot_after_control_plane() {
+        let on = directory(Engine::Terraform);
+        let plan = on.run(&["plan", "-target=module.it.ha_etcd_backup.this"]).succeeds();
+        plan.prints("module.it.ha_control_plane.this will be created").prints("5 to add");
+    }
+
+    /// A targeted plan contains exactly the targets and the resources that they wait for.
+    #[test]
+    fn makes_only_nodes_wait_for_endpoint() {
+        let on = directory(Engine::Terraform);
+        let render = |name: &str, value: &Value| match name {
+            "endpoint_depends_on" => {
+                "[terraform_data.listener, terraform_data.later.id]".to_owned()
+            }
+            _ => value.to_string(),
+        };
+        configure(&on, render, LISTENER);
+        // The listener depends on etcd, the control plane and the data sources, so the plan would have a cycle if one of them waited.
+        let plan = on.run(&["plan", "-target=module.it.ha_node_pool.this"]).succeeds();
+        plan.prints("terraform_data.listener will be created");
+    }
 }
 
-/// A snapshot that is taken before the API servers have started contains nothing.
-#[test]
-fn takes_first_snapshot_after_control_plane() {
-    let on = directory(Engine::Terraform);
-    let plan = on.run(&["plan", "-target=module.it.ha_etcd_backup.this"]).succeeds();
-    plan.prints("module.it.ha_control_plane.this will be created").prints("5 to add");
-}
+mod soak {
+    use super::*;
 
-/// A targeted plan contains exactly the targets and the resources that they wait for.
-#[test]
-fn makes_only_nodes_wait_for_endpoint() {
-    let on = directory(Engine::Terraform);
-    let render = |name: &str, value: &Value| match name {
-        "endpoint_depends_on" => "[terraform_data.listener, terraform_data.later.id]".to_owned(),
-        _ => value.to_string(),
-    };
-    configure(&on, render, LISTENER);
-    // The listener depends on etcd, the control plane and the data sources, so the plan would have a cycle if one of them waited.
-    let plan = on.run(&["plan", "-target=module.it.ha_node_pool.this"]).succeeds();
-    plan.prints("terraform_data.listener will be created");
+    #[test]
+    fn plans_with_sensitive_and_unknown_inputs_with_tofu() {
+        plans_with_hidden_inputs(Engine::Tofu, &[0, usize::MAX]);
+    }
 }

@@ -16,15 +16,6 @@ const LIMIT: Duration = Duration::from_mins(1);
 pub(super) const HAPROXY_TOKEN: &str = "for-prometheus";
 
 #[test]
-fn fires_each_alert() {
-    let file = format!("{EXAMPLE}/alerts.test.yml");
-    let output = Command::new("promtool").args(["test", "rules", &file]).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    let expected = fs::read_to_string(file).unwrap().matches("alertname=").count();
-    assert_eq!(ALERTS.matches("- alert:").count(), expected, "an alert has no test");
-}
-
-#[test]
 fn links_each_alert_to_entry_of_outage_guide() {
     let guide = include_str!("../../../docs/guides/outage.md").to_lowercase().replace(',', "");
     for rule in ALERTS.split("- alert: ").skip(1) {
@@ -33,6 +24,19 @@ fn links_each_alert_to_entry_of_outage_guide() {
             .unwrap_or_else(|| panic!("no link in {rule}"));
         let heading = anchor.lines().next().unwrap().replace('-', " ");
         assert!(guide.contains(&format!("\n## {heading}\n")), "the guide has no entry for {rule}");
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn fires_each_alert() {
+        let file = format!("{EXAMPLE}/alerts.test.yml");
+        let output = Command::new("promtool").args(["test", "rules", &file]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let expected = fs::read_to_string(file).unwrap().matches("alertname=").count();
+        assert_eq!(ALERTS.matches("- alert:").count(), expected, "an alert has no test");
     }
 }
 

@@ -5,10 +5,14 @@ use harness::local_control_plane::ControlPlaneEnv;
 
 use crate::control_plane::{credentials, versions};
 
-#[test]
-fn issues_credentials_and_repairs_binaries() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    credentials::issues_credentials_outside_state(&on);
-    versions::refuses_and_repairs_mislabeled_kubernetes(&on);
-    on.destroy_all();
+mod soak {
+    use super::*;
+
+    #[test]
+    fn issues_credentials_and_repairs_binaries() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        credentials::issues_credentials_outside_state(&on);
+        versions::refuses_and_repairs_mislabeled_kubernetes(&on);
+        on.destroy_all();
+    }
 }

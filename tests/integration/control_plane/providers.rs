@@ -65,13 +65,16 @@ fn plans_with_kubernetes_provider(engine: Engine) {
     on.plan().prints("ha_control_plane.this will be updated in-place");
 }
 
-#[test]
-fn plans_with_kubernetes_provider_in_terraform() {
-    plans_with_kubernetes_provider(Engine::Terraform);
-}
+mod soak {
+    use super::*;
 
-#[test]
-#[ignore = "a minute: run by `make soak`"]
-fn plans_with_kubernetes_provider_in_tofu() {
-    plans_with_kubernetes_provider(Engine::Tofu);
+    #[test]
+    fn plans_with_kubernetes_provider_in_terraform() {
+        plans_with_kubernetes_provider(Engine::Terraform);
+    }
+
+    #[test]
+    fn plans_with_kubernetes_provider_in_tofu() {
+        plans_with_kubernetes_provider(Engine::Tofu);
+    }
 }

@@ -84,96 +84,100 @@ fn opened(text: &str, identity: &str) -> Bundle {
     open(text, &identity.parse::<Identity>().unwrap()).unwrap()
 }
 
-#[test]
-fn recovers_lost_nodes_from_bundle() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    spec_with_bundle(&on, &[], "");
-    on.plan().prints("`recovery_recipients` is empty");
-    spec_with_bundle(&on, &[RECIPIENT], "");
-    on.apply_until_clean();
-    on.kubectl("a", &["create", "secret", "generic", "cave", "--from-literal=word=Sesame"]);
-    let account = ["get", "serviceaccount", "default", "-o", "name"];
-    on.until_kubectl("a", &account, "serviceaccount/default");
-    let token = on.kubectl("b", &["create", "token", "default"]);
+mod soak {
+    use super::*;
 
-    // The bundle holds exactly the keys and CA certificates of the nodes.
-    let bundles = stored_bundle(&on);
-    fs::write(on.path("kept.age"), &bundles).unwrap();
-    let bundle = opened(&bundles, IDENTITY);
-    let files: Vec<_> = bundle.files.keys().map(String::as_str).collect();
-    let keys = ["ca/ca.key", "front-proxy-ca/ca.key", "sa.key", "secretbox.key"];
-    let certificates = ["ca/ca.crt", "front-proxy-ca/ca.crt"];
-    assert_eq!(files, [certificates[0], keys[0], certificates[1], keys[1], keys[2], keys[3]]);
-    for file in files {
-        assert_eq!(bundle.files[file], key(&on, "b", file), "{file}");
-    }
-    let mut secrets: Vec<_> = keys.iter().flat_map(|it| lines(&bundle.files[*it])).collect();
-    secrets.push(IDENTITY.to_owned());
-    let record = "var/lib/ha-agent/records/control_plane-prod.recovery";
-    let copies = NODES.map(|it| fs::read(on.root(it).join(record)).unwrap());
-    assert_eq!(copies[0], copies[1]);
+    #[test]
+    fn recovers_lost_nodes_from_bundle() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        spec_with_bundle(&on, &[], "");
+        on.plan().prints("`recovery_recipients` is empty");
+        spec_with_bundle(&on, &[RECIPIENT], "");
+        on.apply_until_clean();
+        on.kubectl("a", &["create", "secret", "generic", "cave", "--from-literal=word=Sesame"]);
+        let account = ["get", "serviceaccount", "default", "-o", "name"];
+        on.until_kubectl("a", &account, "serviceaccount/default");
+        let token = on.kubectl("b", &["create", "token", "default"]);
 
-    // Adding a recipient restarts nothing.
-    let before = NODES.map(|it| on.components(it));
-    spec_with_bundle(&on, &[RECIPIENT, OTHER_RECIPIENT], "");
-    on.plan().prints("seal the keys in a recovery bundle and store it on a, b");
-    on.apply_until_clean();
-    assert_eq!(opened(&stored_bundle(&on), OTHER_IDENTITY).files, bundle.files);
-    assert_eq!(NODES.map(|it| on.components(it)), before);
+        // The bundle holds exactly the keys and CA certificates of the nodes.
+        let bundles = stored_bundle(&on);
+        fs::write(on.path("kept.age"), &bundles).unwrap();
+        let bundle = opened(&bundles, IDENTITY);
+        let files: Vec<_> = bundle.files.keys().map(String::as_str).collect();
+        let keys = ["ca/ca.key", "front-proxy-ca/ca.key", "sa.key", "secretbox.key"];
+        let certificates = ["ca/ca.crt", "front-proxy-ca/ca.crt"];
+        assert_eq!(files, [certificates[0], keys[0], certificates[1], keys[1], keys[2], keys[3]]);
+        for file in files {
+            assert_eq!(bundle.files[file], key(&on, "b", file), "{file}");
+        }
+        let mut secrets: Vec<_> = keys.iter().flat_map(|it| lines(&bundle.files[*it])).collect();
+        secrets.push(IDENTITY.to_owned());
+        let record = "var/lib/ha-agent/records/control_plane-prod.recovery";
+        let copies = NODES.map(|it| fs::read(on.root(it).join(record)).unwrap());
+        assert_eq!(copies[0], copies[1]);
 
-    // The machine b is rebuilt, and a loses its keys.
-    for node in NODES {
-        on.end(node);
-    }
-    rebuild(&on, "b");
-    fs::remove_dir_all(on.root("a").join("etc/kubernetes-prod")).unwrap();
-    let left = || fs::read_dir(on.root("a").join("etc")).unwrap().count();
-    let untouched = left();
-    let plan = |identity: &str| with_identity(&on, "plan", &["-out=plan"], identity);
-    // The plan only warns, because an error would also block the plan that precedes a destroy.
-    let hint = "set recover_from to its recovery bundle";
-    plan(IDENTITY)
-        .succeeds()
-        .prints(hint)
-        .prints("A destroy still works and removes the remaining services");
-    with_identity(&on, "apply", &["plan"], IDENTITY).fails().prints(hint);
-    let from = format!("recover_from = file({:?})", on.path("kept.age"));
-    spec_with_bundle(&on, &[RECIPIENT], &from);
-    let wrong = plan(OTHER_IDENTITY).fails();
-    wrong.prints("the bundle is not encrypted to this identity").prints("recover_from");
-    assert_eq!(left(), untouched);
-    plan(IDENTITY)
-        .succeeds()
-        .prints("stop the control plane on a, b and rename its files to `*.aside-*`")
-        .prints("restore the keys from the recovery bundle on a, b");
-    let run = with_identity(&on, "apply", &["plan"], IDENTITY).succeeds();
-    assert_no_secret_leaked(&on, &secrets, &run);
-    // The identity is no longer needed.
-    on.plan_is_empty();
-    assert_recovered(&on, &token);
-    let again = opened(&stored_bundle(&on), IDENTITY);
-    assert_eq!((again.files, again.id), (bundle.files, bundle.id));
+        // Adding a recipient restarts nothing.
+        let before = NODES.map(|it| on.components(it));
+        spec_with_bundle(&on, &[RECIPIENT, OTHER_RECIPIENT], "");
+        on.plan().prints("seal the keys in a recovery bundle and store it on a, b");
+        on.apply_until_clean();
+        assert_eq!(opened(&stored_bundle(&on), OTHER_IDENTITY).files, bundle.files);
+        assert_eq!(NODES.map(|it| on.components(it)), before);
 
-    // The state is lost together with the nodes. Without the bundle, the objects in etcd count as another control plane's.
-    for node in NODES {
-        on.end(node);
+        // The machine b is rebuilt, and a loses its keys.
+        for node in NODES {
+            on.end(node);
+        }
+        rebuild(&on, "b");
+        fs::remove_dir_all(on.root("a").join("etc/kubernetes-prod")).unwrap();
+        let left = || fs::read_dir(on.root("a").join("etc")).unwrap().count();
+        let untouched = left();
+        let plan = |identity: &str| with_identity(&on, "plan", &["-out=plan"], identity);
+        // The plan only warns, because an error would also block the plan that precedes a destroy.
+        let hint = "set recover_from to its recovery bundle";
+        plan(IDENTITY)
+            .succeeds()
+            .prints(hint)
+            .prints("A destroy still works and removes the remaining services");
+        with_identity(&on, "apply", &["plan"], IDENTITY).fails().prints(hint);
+        let from = format!("recover_from = file({:?})", on.path("kept.age"));
+        spec_with_bundle(&on, &[RECIPIENT], &from);
+        let wrong = plan(OTHER_IDENTITY).fails();
+        wrong.prints("the bundle is not encrypted to this identity").prints("recover_from");
+        assert_eq!(left(), untouched);
+        plan(IDENTITY)
+            .succeeds()
+            .prints("stop the control plane on a, b and rename its files to `*.aside-*`")
+            .prints("restore the keys from the recovery bundle on a, b");
+        let run = with_identity(&on, "apply", &["plan"], IDENTITY).succeeds();
+        assert_no_secret_leaked(&on, &secrets, &run);
+        // The identity is no longer needed.
+        on.plan_is_empty();
+        assert_recovered(&on, &token);
+        let again = opened(&stored_bundle(&on), IDENTITY);
+        assert_eq!((again.files, again.id), (bundle.files, bundle.id));
+
+        // The state is lost together with the nodes. Without the bundle, the objects in etcd count as another control plane's.
+        for node in NODES {
+            on.end(node);
+        }
+        for node in NODES {
+            rebuild(&on, node);
+        }
+        on.forget("ha_control_plane.this");
+        spec_with_bundle(&on, &[RECIPIENT], "");
+        on.apply_fails().prints("etcd already holds objects below /registry");
+        spec_with_bundle(&on, &[RECIPIENT], &from);
+        let run = with_identity(&on, "apply", &["-auto-approve"], IDENTITY).succeeds();
+        assert_no_secret_leaked(&on, &secrets, &run);
+        on.plan_is_empty();
+        assert_recovered(&on, &token);
+        on.destroy_all();
+        for node in NODES {
+            assert!(!on.root(node).join(record).exists(), "{node}");
+        }
+        assert!(Path::new(&on.path("kept.age")).exists());
     }
-    for node in NODES {
-        rebuild(&on, node);
-    }
-    on.forget("ha_control_plane.this");
-    spec_with_bundle(&on, &[RECIPIENT], "");
-    on.apply_fails().prints("etcd already holds objects below /registry");
-    spec_with_bundle(&on, &[RECIPIENT], &from);
-    let run = with_identity(&on, "apply", &["-auto-approve"], IDENTITY).succeeds();
-    assert_no_secret_leaked(&on, &secrets, &run);
-    on.plan_is_empty();
-    assert_recovered(&on, &token);
-    on.destroy_all();
-    for node in NODES {
-        assert!(!on.root(node).join(record).exists(), "{node}");
-    }
-    assert!(Path::new(&on.path("kept.age")).exists());
 }
 
 /// Empties the root directory of a node, as if its machine were reinstalled.

@@ -68,79 +68,83 @@ fn accepts(on: &ControlPlaneEnv, token: &str) -> bool {
     output.unwrap().status.success()
 }
 
-#[test]
-fn rotates_keys_and_restores_older_snapshot() {
-    let Some(on) = with_secrets(Engine::Terraform) else { return };
-    on.kubectl("a", &["create", "serviceaccount", "it"]);
-    let token = || on.kubectl("a", &["create", "token", "it"]);
-    let (old_token, old_bundle) = (token(), on.attributes()["recovery_bundle"].take());
-    fs::write(on.path("backup.tf"), BACKUP).unwrap();
-    on.apply();
-
-    let rotations = "rotations = { encryption_key = 2, service_account_key = 2 }";
-    configure(&on, rotations);
-    on.apply_until_clean();
-    assert_encrypted(&on, "secretbox:v1:k2");
-    let config = fs::read_to_string(on.root("a").join("etc/kubernetes-prod/encryption.yaml"));
-    assert!(!config.unwrap().contains("name: k1"));
-    let (new_token, new_bundle) = (token(), on.attributes()["recovery_bundle"].take());
-    assert!(accepts(&on, &old_token) && accepts(&on, &new_token));
-
-    let restore =
-        "restore = { generation = 1, directory = \"/srv/etcd\", discard_current_data = true }";
-    let restore = format!("resource \"ha_etcd_cluster\" \"this\" {{ {restore} }}");
-    fs::write(on.path("etcd_override.tf"), restore).unwrap();
-    let last = format!("{rotations}\ntrust_previous_service_account_key = false");
-    configure(&on, &last);
-    on.apply_until_clean();
-    assert_encrypted(&on, "secretbox:v1:k2");
-    assert!(!accepts(&on, &old_token) && accepts(&on, &new_token));
-
-    // The only node loses its keys.
-    fs::remove_dir_all(on.root("a").join("etc/kubernetes-prod/pki")).unwrap();
-    let identity = format!("provider \"ha\" {{ recovery_identity = \"{IDENTITY}\" }}");
-    fs::write(on.path("provider_override.tf"), identity).unwrap();
-    configure(&on, &format!("{last}\nrecover_from = {old_bundle}"));
-    on.plan_fails().prints("sealed before `rotations.encryption_key` was raised to 2");
-    configure(&on, &format!("{last}\nrecover_from = {new_bundle}"));
-    on.apply_until_clean();
-    assert_encrypted(&on, "secretbox:v1:k2");
-    assert!(!accepts(&on, &old_token) && accepts(&on, &new_token));
-}
-
 /// Returns the KMS arguments. They include the highest allowed `--goaway-chance`, so that the re-encryption has to reconnect.
 fn kms(on: &ControlPlaneEnv) -> String {
     let goaway = "api_server = { extra_args = [\"--goaway-chance=0.02\"] }";
     format!("{goaway}\nkms = {{ socket = \"{}\" }}", on.path("kms.sock").display())
 }
 
-/// Uses a plugin that implements the real KMS protocol with a mock key service.
-#[test]
-fn moves_secrets_to_kms_and_back() {
-    let (Some(plugin), Some(on)) = (binaries("kms", "0.34.4"), with_secrets(Engine::Tofu)) else {
-        return;
-    };
-    let plugin = Daemon::start(Command::new(plugin.join("kms")).arg(on.path("kms.sock")));
-    until("the plugin listens", || on.path("kms.sock").exists().then_some(()));
-    configure(&on, &format!("encryption_at_rest = \"kms\"\n{}", kms(&on)));
-    on.apply_until_clean();
-    assert_encrypted(&on, "kms:v2:ha-kms");
+mod soak {
+    use super::*;
 
-    configure(&on, &kms(&on));
-    on.apply_until_clean();
-    configure(&on, "");
-    on.apply_until_clean();
-    drop(plugin);
-    assert_encrypted(&on, "secretbox:v1:k1");
-}
+    #[test]
+    fn rotates_keys_and_restores_older_snapshot() {
+        let Some(on) = with_secrets(Engine::Terraform) else { return };
+        on.kubectl("a", &["create", "serviceaccount", "it"]);
+        let token = || on.kubectl("a", &["create", "token", "it"]);
+        let (old_token, old_bundle) = (token(), on.attributes()["recovery_bundle"].take());
+        fs::write(on.path("backup.tf"), BACKUP).unwrap();
+        on.apply();
 
-#[test]
-#[ignore = "waits a minute for an API server; `make soak` runs it"]
-fn keeps_key_while_kms_is_down() {
-    let Some(on) = with_secrets(Engine::Terraform) else { return };
-    configure(&on, &format!("encryption_at_rest = \"kms\"\n{}", kms(&on)));
-    eprintln!("{}", on.apply_fails().text);
-    assert_encrypted(&on, "secretbox:v1:k1");
-    configure(&on, "");
-    on.apply_until_clean();
+        let rotations = "rotations = { encryption_key = 2, service_account_key = 2 }";
+        configure(&on, rotations);
+        on.apply_until_clean();
+        assert_encrypted(&on, "secretbox:v1:k2");
+        let config = fs::read_to_string(on.root("a").join("etc/kubernetes-prod/encryption.yaml"));
+        assert!(!config.unwrap().contains("name: k1"));
+        let (new_token, new_bundle) = (token(), on.attributes()["recovery_bundle"].take());
+        assert!(accepts(&on, &old_token) && accepts(&on, &new_token));
+
+        let restore =
+            "restore = { generation = 1, directory = \"/srv/etcd\", discard_current_data = true }";
+        let restore = format!("resource \"ha_etcd_cluster\" \"this\" {{ {restore} }}");
+        fs::write(on.path("etcd_override.tf"), restore).unwrap();
+        let last = format!("{rotations}\ntrust_previous_service_account_key = false");
+        configure(&on, &last);
+        on.apply_until_clean();
+        assert_encrypted(&on, "secretbox:v1:k2");
+        assert!(!accepts(&on, &old_token) && accepts(&on, &new_token));
+
+        // The only node loses its keys.
+        fs::remove_dir_all(on.root("a").join("etc/kubernetes-prod/pki")).unwrap();
+        let identity = format!("provider \"ha\" {{ recovery_identity = \"{IDENTITY}\" }}");
+        fs::write(on.path("provider_override.tf"), identity).unwrap();
+        configure(&on, &format!("{last}\nrecover_from = {old_bundle}"));
+        on.plan_fails().prints("sealed before `rotations.encryption_key` was raised to 2");
+        configure(&on, &format!("{last}\nrecover_from = {new_bundle}"));
+        on.apply_until_clean();
+        assert_encrypted(&on, "secretbox:v1:k2");
+        assert!(!accepts(&on, &old_token) && accepts(&on, &new_token));
+    }
+
+    /// Uses a plugin that implements the real KMS protocol with a mock key service.
+    #[test]
+    fn moves_secrets_to_kms_and_back() {
+        let (Some(plugin), Some(on)) = (binaries("kms", "default"), with_secrets(Engine::Tofu))
+        else {
+            return;
+        };
+        let plugin = Daemon::start(Command::new(plugin.join("kms")).arg(on.path("kms.sock")));
+        until("the plugin listens", || on.path("kms.sock").exists().then_some(()));
+        configure(&on, &format!("encryption_at_rest = \"kms\"\n{}", kms(&on)));
+        on.apply_until_clean();
+        assert_encrypted(&on, "kms:v2:ha-kms");
+
+        configure(&on, &kms(&on));
+        on.apply_until_clean();
+        configure(&on, "");
+        on.apply_until_clean();
+        drop(plugin);
+        assert_encrypted(&on, "secretbox:v1:k1");
+    }
+
+    #[test]
+    fn keeps_key_while_kms_is_down() {
+        let Some(on) = with_secrets(Engine::Terraform) else { return };
+        configure(&on, &format!("encryption_at_rest = \"kms\"\n{}", kms(&on)));
+        eprintln!("{}", on.apply_fails().text);
+        assert_encrypted(&on, "secretbox:v1:k1");
+        configure(&on, "");
+        on.apply_until_clean();
+    }
 }

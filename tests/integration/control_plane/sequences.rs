@@ -10,9 +10,10 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use harness::engine::Engine;
-use harness::local_control_plane::{ControlPlaneEnv, ETCD, PORT, VERSION};
+use harness::local_control_plane::{ControlPlaneEnv, PORT};
 use harness::local_hosts::processes_of;
 use harness::processes::{children, gogc, until};
+use harness::versions::{ETCD, KUBERNETES};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -33,22 +34,24 @@ fn run(seeds: impl IntoIterator<Item = u64>, retries: usize) {
     }
 }
 
-/// Without retries, which would exceed the time limit of this test.
-#[test]
-fn passes_fixed_sequence() {
-    run([0], 0);
-}
+mod soak {
+    use super::*;
 
-#[test]
-#[ignore = "run by `make soak`"]
-fn passes_seeds_1_to_7() {
-    run(1..=7, RETRIES);
-}
+    /// Without retries, which would exceed the time limit of this test.
+    #[test]
+    fn passes_fixed_sequence() {
+        run([0], 0);
+    }
 
-#[test]
-#[ignore = "run by `make soak`"]
-fn passes_seeds_8_to_15() {
-    run(8..=15, RETRIES);
+    #[test]
+    fn passes_seeds_1_to_7() {
+        run(1..=7, RETRIES);
+    }
+
+    #[test]
+    fn passes_seeds_8_to_15() {
+        run(8..=15, RETRIES);
+    }
 }
 
 /// A line of the output of `terraform apply -json`.
@@ -124,7 +127,7 @@ impl Real {
             |it| json!({"address": self.address(it), "transport": "local", "root": self.root(it)});
         let kubeconfig = json!({"control_plane": "${ha_control_plane.this.access}", "path": self.on.path("kubeconfig")});
         let mut resources = json!({"ha_kubeconfig_file": {"admin": kubeconfig}});
-        let versions = Versions { etcd: ETCD, kubernetes: VERSION };
+        let versions = Versions { etcd: ETCD, kubernetes: KUBERNETES.as_str() };
         for resource in Resource::ALL {
             let mut arguments = config.arguments(resource, versions, host);
             if let Some(name) = resource.etcd_attribute() {

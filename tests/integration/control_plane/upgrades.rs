@@ -10,13 +10,15 @@ use harness::binaries::{COMPONENTS, binaries};
 use harness::engine::Engine;
 use harness::guide::{IDENTITY, RECIPIENT};
 use harness::lab::clients::{Clients, Lap, Place};
-use harness::lab::cluster::{OLDER_PATCH, VERSIONS};
-use harness::lab::control_plane::PREVIOUS;
-use harness::local_control_plane::{ControlPlaneEnv, ETCD, NODES, VERSION};
+use harness::local_control_plane::{ControlPlaneEnv, NODES};
 use harness::local_hosts::processes_of;
 use harness::paths;
 use harness::processes::{Running, children, until_within};
 use harness::run::Run;
+use harness::versions::{
+    ETCD, ETCD_MINORS, ETCD_PREVIOUS_PATCH, KUBERNETES, KUBERNETES_NEWEST,
+    KUBERNETES_PREVIOUS_MINOR, KUBERNETES_PREVIOUS_PATCH, minor,
+};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::published::has_haproxy;
@@ -24,10 +26,9 @@ use super::published::has_haproxy;
 /// The versions of etcd and Kubernetes.
 type Versions = [&'static str; 2];
 
-const NEWEST: Versions = [ETCD, VERSION];
+const NEWEST: Versions = [ETCD, KUBERNETES_NEWEST];
 /// The patch releases before [`NEWEST`].
-const OLDER_PATCHES: Versions = [OLDER_PATCH, "1.37.2"];
-const EMULATED: &str = r#"emulated_version = "1.36""#;
+const OLDER_PATCHES: Versions = [ETCD_PREVIOUS_PATCH, KUBERNETES_PREVIOUS_PATCH];
 
 /// The time in which each writer verifies all of its earlier writes.
 const ROUND: Duration = Duration::from_secs(4);
@@ -149,85 +150,92 @@ impl Cluster {
     }
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn moves_etcd_up_and_down() {
-    let old = [VERSIONS[1], VERSION];
-    let Some(mut it) = Cluster::start(Engine::Tofu, old, "") else { return };
-    let servers = NODES.map(|node| it.on.processes(node, "kube-apiserver"));
+mod soak {
+    use super::*;
 
-    configure(&it.on, NEWEST, "");
-    it.kill_half_way("etcd", ETCD);
-    it.change(old, "").never_prints("start etcd's downgrade");
-    it.change(NEWEST, "");
-    it.change([OLDER_PATCHES[0], VERSION], "").prints("downgrade to 3.7.3");
-    it.change(NEWEST, "");
+    #[test]
+    fn moves_etcd_up_and_down() {
+        let old = [ETCD_MINORS[1], KUBERNETES.as_str()];
+        let Some(mut it) = Cluster::start(Engine::Tofu, old, "") else { return };
+        let servers = NODES.map(|node| it.on.processes(node, "kube-apiserver"));
 
-    configure(&it.on, old, "");
-    it.kill_half_way("etcd", old[0]);
-    it.change(NEWEST, "").prints("cancel etcd's unfinished downgrade");
-    it.change(old, "").prints("start etcd's downgrade to 3.6");
-    assert_eq!(NODES.map(|node| it.on.processes(node, "kube-apiserver")), servers);
-}
+        configure(&it.on, NEWEST, "");
+        it.kill_half_way("etcd", ETCD);
+        it.change(old, "").never_prints("start etcd's downgrade");
+        it.change(NEWEST, "");
+        it.change([OLDER_PATCHES[0], KUBERNETES.as_str()], "")
+            .prints(&format!("downgrade to {ETCD_PREVIOUS_PATCH}"));
+        it.change(NEWEST, "");
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn moves_kubernetes_up_and_down() {
-    let backup = |round: u8| {
-        format!(
-            r#"backup = {{
+        configure(&it.on, old, "");
+        it.kill_half_way("etcd", old[0]);
+        it.change(NEWEST, "").prints("cancel etcd's unfinished downgrade");
+        it.change(old, "").prints("start etcd's downgrade to 3.6");
+        assert_eq!(NODES.map(|node| it.on.processes(node, "kube-apiserver")), servers);
+    }
+
+    #[test]
+    fn moves_kubernetes_up_and_down() {
+        let backup = |round: u8| {
+            format!(
+                r#"backup = {{
   schedule = "0 0 1 1 *", directory = "/srv/etcd", retention = {{ last = 1 }}
   triggers = {{ round = "{round}" }}, encryption = {{ recipients = ["{RECIPIENT}"] }}
 }}"#
-        )
-    };
-    let old = [ETCD, PREVIOUS];
-    let Some(mut it) = Cluster::start(Engine::Terraform, old, "") else { return };
-    configure(&it.on, NEWEST, "");
-    it.on
-        .plan()
-        .prints("It is safer to set `emulated_version = \"1.36\"`")
-        .prints("There is no way back from this upgrade");
+            )
+        };
+        let old = [ETCD, KUBERNETES_PREVIOUS_MINOR];
+        let [old_minor, new_minor] = [KUBERNETES_PREVIOUS_MINOR, KUBERNETES_NEWEST].map(minor);
+        let [old_number, new_number] = [old_minor, new_minor].map(|it| it.trim_start_matches("1."));
+        let emulated = &*format!("emulated_version = {old_minor:?}");
+        let Some(mut it) = Cluster::start(Engine::Terraform, old, "") else { return };
+        configure(&it.on, NEWEST, "");
+        it.on
+            .plan()
+            .prints(&format!("It is safer to set `{emulated}`"))
+            .prints("There is no way back from this upgrade");
 
-    configure(&it.on, NEWEST, EMULATED);
-    it.kill_half_way("kube-apiserver", VERSION);
-    it.change(old, "");
-    it.change(NEWEST, EMULATED).never_prints("cannot be reverted");
-    assert_eq!(it.minors(), ["37", "36"]);
-    it.change(old, "");
-    it.change(NEWEST, &format!("{EMULATED}\n{}", backup(0)));
+        configure(&it.on, NEWEST, emulated);
+        it.kill_half_way("kube-apiserver", KUBERNETES.as_str());
+        it.change(old, "");
+        it.change(NEWEST, emulated).never_prints("cannot be reverted");
+        assert_eq!(it.minors(), [new_number, old_number]);
+        it.change(old, "");
+        it.change(NEWEST, &format!("{emulated}\n{}", backup(0)));
 
-    it.on.kubectl("a", &["create", "secret", "generic", "before", "--from-literal=text=kept"]);
-    it.change(NEWEST, &backup(0))
-        .prints("only a restore leads back to 1.36")
-        .never_prints("no way back");
-    assert_eq!(it.minors(), ["37", "37"]);
-    it.on.kubectl("a", &["create", "secret", "generic", "after"]);
-    for (versions, more) in [(old, ""), (NEWEST, EMULATED)] {
-        configure(&it.on, versions, more);
-        it.on.plan_fails().prints("an API server has run as Kubernetes 1.37");
+        it.on.kubectl("a", &["create", "secret", "generic", "before", "--from-literal=text=kept"]);
+        it.change(NEWEST, &backup(0))
+            .prints(&format!("only a restore leads back to {old_minor}"))
+            .never_prints("no way back");
+        assert_eq!(it.minors(), [new_number, new_number]);
+        it.on.kubectl("a", &["create", "secret", "generic", "after"]);
+        for (versions, more) in [(old, ""), (NEWEST, emulated)] {
+            configure(&it.on, versions, more);
+            it.on.plan_fails().prints(&format!("an API server has run as Kubernetes {new_minor}"));
+        }
+
+        // After three more snapshots, retention would have deleted the one from before the upgrade.
+        it.change([ETCD, OLDER_PATCHES[1]], &backup(1))
+            .prints(&format!("downgrade to {KUBERNETES_PREVIOUS_PATCH}"));
+        it.change(NEWEST, &backup(2));
+        it.change(NEWEST, &backup(3));
+        let restore = |snapshot: &str| {
+            let source = format!(r#"directory = "/srv/etcd", snapshot = "{snapshot}""#);
+            format!(
+                "{}\nrestore = {{ generation = 1, {source}, discard_current_data = true }}",
+                backup(3)
+            )
+        };
+        configure(&it.on, old, &restore("latest"));
+        it.on.plan_fails().prints("The restore does not lead back to that Kubernetes version");
+        configure(&it.on, old, &restore("before-upgrade"));
+        let mut apply = it.on.command(&["apply", "-auto-approve"]);
+        apply.env("HA_RECOVERY_IDENTITY", IDENTITY);
+        it.on.output("apply", apply).succeeds().never_prints("not checked completely");
+        // This also shows that the clients notice a loss.
+        assert!(0 < it.settles(old).lost);
+        let text = it.on.kubectl("b", &["get", "secret", "before", "-o", "jsonpath={.data.text}"]);
+        assert_eq!(text, "a2VwdA==");
+        assert_eq!(it.on.kubectl("b", &["get", "secret", "after", "--ignore-not-found"]), "");
     }
-
-    // After three more snapshots, retention would have deleted the one from before the upgrade.
-    it.change([ETCD, OLDER_PATCHES[1]], &backup(1)).prints("downgrade to 1.37.2");
-    it.change(NEWEST, &backup(2));
-    it.change(NEWEST, &backup(3));
-    let restore = |snapshot: &str| {
-        let source = format!(r#"directory = "/srv/etcd", snapshot = "{snapshot}""#);
-        format!(
-            "{}\nrestore = {{ generation = 1, {source}, discard_current_data = true }}",
-            backup(3)
-        )
-    };
-    configure(&it.on, old, &restore("latest"));
-    it.on.plan_fails().prints("The restore does not lead back to that Kubernetes version");
-    configure(&it.on, old, &restore("before-upgrade"));
-    let mut apply = it.on.command(&["apply", "-auto-approve"]);
-    apply.env("HA_RECOVERY_IDENTITY", IDENTITY);
-    it.on.output("apply", apply).succeeds().never_prints("not checked completely");
-    // This also shows that the clients notice a loss.
-    assert!(0 < it.settles(old).lost);
-    let text = it.on.kubectl("b", &["get", "secret", "before", "-o", "jsonpath={.data.text}"]);
-    assert_eq!(text, "a2VwdA==");
-    assert_eq!(it.on.kubectl("b", &["get", "secret", "after", "--ignore-not-found"]), "");
 }

@@ -5,9 +5,9 @@ use std::os::unix::fs::symlink;
 
 use harness::binaries::{COMPONENTS, binaries};
 use harness::engine::Engine;
-use harness::lab::control_plane::PREVIOUS;
-use harness::local_control_plane::{ControlPlaneEnv, ETCD, PORT, VERSION};
+use harness::local_control_plane::{ControlPlaneEnv, PORT};
 use harness::local_hosts::processes_of;
+use harness::versions::{ETCD, KUBERNETES, KUBERNETES_PREVIOUS_MINOR};
 
 const GO_BACK: &str = r#"restore = {
     generation = 1, directory = "/srv/etcd", snapshot = "before-upgrade"
@@ -64,7 +64,7 @@ resource "ha_kubeconfig_file" "admin" {{
 
 fn create() -> Option<ControlPlaneEnv> {
     let on = ControlPlaneEnv::new(Engine::Terraform)?;
-    configure(&on, PREVIOUS, "", "");
+    configure(&on, KUBERNETES_PREVIOUS_MINOR, "", "");
     on.apply();
     Some(on)
 }
@@ -74,40 +74,47 @@ fn runs(on: &ControlPlaneEnv, node: &str, version: &str) -> bool {
         .is_empty()
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn keeps_writes_since_failed_attempt() {
-    let Some(on) = &create() else { return };
-    configure(on, VERSION, "", r#"api_server = { extra_args = ["--max-requests-inflight=many"] }"#);
-    on.apply_fails().prints("max-requests-inflight");
-    configure(on, PREVIOUS, "", "");
-    on.apply();
-    on.kubectl("a", &["create", "secret", "generic", "between"]);
+mod soak {
+    use super::*;
 
-    configure(on, VERSION, "", "");
-    on.apply();
-    configure(on, PREVIOUS, GO_BACK, "");
-    on.apply_until_clean();
-    assert_eq!(on.kubectl("b", &["get", "secret", "between", "-o", "name"]), "secret/between");
-}
+    #[test]
+    fn keeps_writes_since_failed_attempt() {
+        let Some(on) = &create() else { return };
+        configure(
+            on,
+            KUBERNETES.as_str(),
+            "",
+            r#"api_server = { extra_args = ["--max-requests-inflight=many"] }"#,
+        );
+        on.apply_fails().prints("max-requests-inflight");
+        configure(on, KUBERNETES_PREVIOUS_MINOR, "", "");
+        on.apply();
+        on.kubectl("a", &["create", "secret", "generic", "between"]);
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn takes_back_node_that_was_off() {
-    let Some(on) = &create() else { return };
-    configure(on, VERSION, "", "");
-    on.apply();
-    on.power_off("b");
-    configure(on, PREVIOUS, GO_BACK, "");
-    on.apply_fails().prints("cannot reach b");
-    assert!(runs(on, "a", PREVIOUS));
-
-    on.power_on("b");
-    for program in COMPONENTS.into_iter().chain(["kube-etcd-proxy"]) {
-        on.start_service("b", &format!("{program}-prod"));
+        configure(on, KUBERNETES.as_str(), "", "");
+        on.apply();
+        configure(on, KUBERNETES_PREVIOUS_MINOR, GO_BACK, "");
+        on.apply_until_clean();
+        assert_eq!(on.kubectl("b", &["get", "secret", "between", "-o", "name"]), "secret/between");
     }
-    assert!(runs(on, "b", VERSION));
-    on.apply_until_clean();
-    assert!(runs(on, "b", PREVIOUS) && !runs(on, "b", VERSION));
-    on.kubectl("b", &["get", "namespace", "default"]);
+
+    #[test]
+    fn takes_back_node_that_was_off() {
+        let Some(on) = &create() else { return };
+        configure(on, KUBERNETES.as_str(), "", "");
+        on.apply();
+        on.power_off("b");
+        configure(on, KUBERNETES_PREVIOUS_MINOR, GO_BACK, "");
+        on.apply_fails().prints("cannot reach b");
+        assert!(runs(on, "a", KUBERNETES_PREVIOUS_MINOR));
+
+        on.power_on("b");
+        for program in COMPONENTS.into_iter().chain(["kube-etcd-proxy"]) {
+            on.start_service("b", &format!("{program}-prod"));
+        }
+        assert!(runs(on, "b", KUBERNETES.as_str()));
+        on.apply_until_clean();
+        assert!(runs(on, "b", KUBERNETES_PREVIOUS_MINOR) && !runs(on, "b", KUBERNETES.as_str()));
+        on.kubectl("b", &["get", "namespace", "default"]);
+    }
 }

@@ -1,15 +1,16 @@
 //! Tests of conflicts with records that were created or changed outside Terraform.
 
 use crate::dns::workspace::{Workspace, record};
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![
-    refuses_foreign_record_with_import_command,
-    overwrites_foreign_record_on_request,
-    adopts_matching_record_with_warning,
-    refuses_record_next_to_alias,
-    keeps_record_changed_after_plan,
-];
+for_each_engine! {
+    with Workspace::new;
+    refuses_foreign_record_with_import_command: terraform in test, tofu in soak;
+    overwrites_foreign_record_on_request: terraform in test, tofu in soak;
+    adopts_matching_record_with_warning: terraform in test, tofu in soak;
+    refuses_record_next_to_alias: terraform in test, tofu in soak;
+    keeps_record_changed_after_plan: terraform in test, tofu in soak;
+}
 
 fn refuses_foreign_record_with_import_command(at: &Workspace) {
     let Some((at, bind)) = Workspace::with_bind(at.engine) else { return };

@@ -3,17 +3,18 @@
 use harness::bind::{Bind, Special, keygen};
 
 use crate::dns::workspace::Workspace;
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![
-    explains_each_server_refusal,
-    retries_broken_zone_until_timeout,
-    reports_clock_difference,
-    warns_in_plan_and_fails_in_apply_without_server,
-    keeps_state_after_failed_update,
-    falls_back_to_next_server,
-    names_missing_dns_settings,
-];
+for_each_engine! {
+    with Workspace::new;
+    explains_each_server_refusal: terraform in ci, tofu in soak;
+    retries_broken_zone_until_timeout: terraform in ci, tofu in soak;
+    reports_clock_difference: terraform in ci, tofu in soak;
+    warns_in_plan_and_fails_in_apply_without_server: terraform in ci, tofu in soak;
+    keeps_state_after_failed_update: terraform in ci, tofu in soak;
+    falls_back_to_next_server: terraform in ci, tofu in soak;
+    names_missing_dns_settings: terraform in ci, tofu in soak;
+}
 
 const RECORD: &str = "records = [\"10.0.0.1\"]";
 const SHORT_TIMEOUTS: &str =
@@ -69,7 +70,7 @@ fn retries_broken_zone_until_timeout(at: &Workspace) {
 fn reports_clock_difference(at: &Workspace) {
     if std::process::Command::new("faketime").arg("--version").output().is_err() {
         harness::skipped::record_or_fail_in_ci(
-            "faketime is not installed; `scripts/setup` installs it",
+            "faketime is not installed; `scripts/setup all` installs it",
         );
         return;
     }

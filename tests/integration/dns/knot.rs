@@ -61,26 +61,32 @@ impl Drop for Knot {
     }
 }
 
-#[test]
-fn changes_cname_in_signed_zone() {
-    if !Path::new(KNOTD).exists() {
-        return skipped::record_or_fail_in_ci("Knot is not installed; `scripts/setup` installs it");
+mod ci {
+    use super::*;
+
+    #[test]
+    fn changes_cname_in_signed_zone() {
+        if !Path::new(KNOTD).exists() {
+            return skipped::record_or_fail_in_ci(
+                "Knot is not installed; `scripts/setup all` installs it",
+            );
+        }
+        let (directory, mut at) = (tempfile::tempdir().unwrap(), Workspace::new(Engine::Terraform));
+        let knot = Knot::start(directory.path());
+        at.secret(SECRET);
+        at.servers(&[&Server { address: "127.0.0.1".to_owned(), port: knot.port }], "");
+        for (target, ttl) in [("old.test", 30), ("new.test", 30), ("new.test", 60)] {
+            at.record(&format!(
+                "type = \"CNAME\"\nrecords = [\"{target}\"]\nttl = {ttl}\ntimeouts = {{ update = \"15s\" }}"
+            ));
+            at.apply_until_clean();
+            let answer = knot.answer("api.example.test", "CNAME");
+            assert!(
+                answer.starts_with(&format!("api.example.test. {ttl} IN CNAME {target}.")),
+                "{answer}"
+            );
+        }
+        at.destroy();
+        assert_eq!(knot.answer("api.example.test", "CNAME"), "");
     }
-    let (directory, mut at) = (tempfile::tempdir().unwrap(), Workspace::new(Engine::Terraform));
-    let knot = Knot::start(directory.path());
-    at.secret(SECRET);
-    at.servers(&[&Server { address: "127.0.0.1".to_owned(), port: knot.port }], "");
-    for (target, ttl) in [("old.test", 30), ("new.test", 30), ("new.test", 60)] {
-        at.record(&format!(
-            "type = \"CNAME\"\nrecords = [\"{target}\"]\nttl = {ttl}\ntimeouts = {{ update = \"15s\" }}"
-        ));
-        at.apply_until_clean();
-        let answer = knot.answer("api.example.test", "CNAME");
-        assert!(
-            answer.starts_with(&format!("api.example.test. {ttl} IN CNAME {target}.")),
-            "{answer}"
-        );
-    }
-    at.destroy();
-    assert_eq!(knot.answer("api.example.test", "CNAME"), "");
 }

@@ -9,18 +9,19 @@ use harness::run::Run;
 use serde_json::json;
 
 use crate::dns::workspace::{Workspace, record};
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![
-    creates_updates_and_destroys_record,
-    changes_records_and_ttl_together,
-    ignores_other_spelling,
-    keeps_several_types_of_one_name,
-    reports_drift,
-    imports_record,
-    hides_tsig_key,
-    sends_large_sets_by_tcp,
-];
+for_each_engine! {
+    with Workspace::new;
+    creates_updates_and_destroys_record: terraform in test, tofu in ci;
+    changes_records_and_ttl_together: terraform in test, tofu in soak;
+    ignores_other_spelling: terraform in test, tofu in soak;
+    keeps_several_types_of_one_name: terraform in test, tofu in soak;
+    reports_drift: terraform in test, tofu in soak;
+    imports_record: terraform in test, tofu in soak;
+    hides_tsig_key: terraform in test, tofu in soak;
+    sends_large_sets_by_tcp: terraform in test, tofu in soak;
+}
 
 #[test]
 fn signs_like_bind() {
@@ -32,13 +33,17 @@ fn signs_like_bind() {
     }
 }
 
-#[test]
-fn changes_target_and_ttl_of_cname() {
-    let Some((at, bind)) = Workspace::with_bind(Engine::Terraform) else { return };
-    for (target, ttl) in [("old.test", 30), ("new.test", 30), ("new.test", 60)] {
-        at.record(&format!("type = \"CNAME\"\nrecords = [\"{target}\"]\nttl = {ttl}"));
-        at.apply_until_clean();
-        assert_eq!(bind.shows("api", "CNAME"), format!("{ttl}: {target}."));
+mod ci {
+    use super::*;
+
+    #[test]
+    fn changes_target_and_ttl_of_cname() {
+        let Some((at, bind)) = Workspace::with_bind(Engine::Terraform) else { return };
+        for (target, ttl) in [("old.test", 30), ("new.test", 30), ("new.test", 60)] {
+            at.record(&format!("type = \"CNAME\"\nrecords = [\"{target}\"]\nttl = {ttl}"));
+            at.apply_until_clean();
+            assert_eq!(bind.shows("api", "CNAME"), format!("{ttl}: {target}."));
+        }
     }
 }
 

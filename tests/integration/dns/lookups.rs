@@ -4,9 +4,13 @@ use harness::bind::Bind;
 use serde_json::{Value, json};
 
 use crate::dns::workspace::{Workspace, dead_server};
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![queries_each_server, servers_that_are_none_are_refused];
+for_each_engine! {
+    with Workspace::new;
+    queries_each_server: terraform in ci, tofu in soak;
+    servers_that_are_none_are_refused: terraform in ci, tofu in soak;
+}
 
 fn answers(at: &Workspace) -> Value {
     at.apply();

@@ -1,9 +1,13 @@
 //! Tests of validation errors and warnings, and of the attributes that they point to. No server is queried.
 
 use crate::dns::workspace::{Workspace, dead_server, record};
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![refuses_invalid_configuration, warns_of_unusual_settings];
+for_each_engine! {
+    with Workspace::new;
+    refuses_invalid_configuration: terraform in test, tofu in soak;
+    warns_of_unusual_settings: terraform in test, tofu in soak;
+}
 
 fn refuses_invalid_configuration(at: &Workspace) {
     at.servers(&[&dead_server()], "key_name = \"ha\"\nkey_secret = \"c2VjcmV0\"");

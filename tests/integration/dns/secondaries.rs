@@ -6,13 +6,14 @@ use harness::bind::{Bind, Special, free_port, has_ipv6};
 use harness::engine::Engine;
 
 use crate::dns::workspace::Workspace;
-use crate::support::engines::for_each_engine;
+use crate::engines::for_each_engine;
 
-for_each_engine![
-    waits_for_every_name_server,
-    reports_lagging_name_server,
-    warns_of_unreachable_name_server,
-];
+for_each_engine! {
+    with Workspace::new;
+    waits_for_every_name_server: terraform in ci, tofu in soak;
+    reports_lagging_name_server: terraform in ci, tofu in soak;
+    warns_of_unreachable_name_server: terraform in ci, tofu in soak;
+}
 
 /// Starts a primary and a secondary server. The primary notifies the secondary of changes only if `notifies` is true.
 fn pair(engine: Engine, notifies: bool) -> Option<(Workspace, Bind, Bind)> {

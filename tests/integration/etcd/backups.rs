@@ -5,18 +5,20 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use harness::local_etcd::{Local, NODES, VERSION};
+use harness::local_etcd::{Local, NODES};
+use harness::versions::ETCD;
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use crate::support::engines::for_each_engine_with_etcd;
+use crate::engines::for_each_engine;
 
-for_each_engine_with_etcd![
-    takes_verifies_and_expires_snapshots,
-    destroys_without_lost_host;
-    once one_host_takes_each_slot_and_another_when_it_is_down,
-];
+for_each_engine! {
+    with Local::new;
+    takes_verifies_and_expires_snapshots: terraform in test, tofu in soak;
+    destroys_without_lost_host: terraform in ci, tofu in soak;
+    one_host_takes_each_slot_and_another_when_it_is_down: terraform in soak;
+}
 
 pub(crate) const ABC: [&str; 3] = ["a", "b", "c"];
 /// The timeout of [`wait_for`]: two slots of a schedule that runs every minute, plus the time that hosts wait for each other.
@@ -27,7 +29,7 @@ pub(crate) fn spec(on: &Local, schedule: &str, more: &str) {
     let member = |it: &&str| on.element(it, on.address(it));
     let members: String = ABC.iter().map(member).collect();
     on.config(&format!(
-        "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
+        "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"prod\"\n  version = \"{ETCD}\"\n  \
          deletion_protection = false\n  on_destroy = \"purge\"\n  members = {{\n{members}  }}\n}}\n\
          resource \"ha_etcd_backup\" \"this\" {{\n  name = \"x\"\n  cluster = ha_etcd_cluster.this.access\n  \
          schedule = \"{schedule}\"\n  directory = \"/srv/etcd\"\n  {more}\n}}\n\
@@ -66,7 +68,7 @@ fn takes_verifies_and_expires_snapshots(on: &Local) {
     let hex = digest.iter().fold(String::new(), |text, it| format!("{text}{it:02x}"));
     assert_eq!(manifest["sha256"], hex);
     assert_eq!(manifest["size"], bytes.len());
-    assert_eq!(manifest["etcd_version"], VERSION);
+    assert_eq!(manifest["etcd_version"], ETCD);
     assert_eq!(manifest["slot"], Value::Null);
     let state = fs::read_to_string(on.path("terraform.tfstate")).unwrap();
     assert!(state.contains(manifest["name"].as_str().unwrap()), "{state}");

@@ -26,44 +26,52 @@ fn stop_service(on: &Local, node: &str) -> Vec<String> {
     line.split_terminator('\0').skip(1).map(str::to_owned).collect()
 }
 
-#[test]
-#[ignore = "waits for several slots of one minute; `make soak` runs it"]
-fn continues_after_snapshot_from_future() {
-    let Some(on) = &Local::new(Engine::Tofu) else { return };
-    spec(on, "* * * * *", "retention = { last = 3, daily = 2 }");
-    on.apply();
-    on.etcdctl("a", &["put", "fruit", "apple"]);
-    let first = manifests(on).remove(0).0;
-    let tomorrow = first["taken"].as_i64().unwrap() + 24 * 3600;
-    let dates =
-        || manifests(on).iter().map(|it| it.0["taken"].as_i64().unwrap()).collect::<Vec<_>>();
+mod soak {
+    use super::*;
 
-    // libfaketime cannot be loaded into the static agent that hosts get.
-    let mut service = Command::new("faketime");
-    service.args(["-f", "+30d"]).arg(agents::built()).args(stop_service(on, "a"));
-    service.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").stdout(Stdio::null()).process_group(0);
-    let Ok(mut service) = service.spawn() else {
-        return record_or_fail_in_ci("faketime is not installed; `scripts/setup` installs it");
-    };
-    wait_for("a snapshot from the future", || dates().into_iter().find(|it| tomorrow < *it));
-    std::thread::sleep(std::time::Duration::from_secs(2));
-    kill_process_group(Pid::from_child(&service), Signal::KILL).unwrap();
-    service.wait().unwrap();
-    assert!(manifests(on).iter().any(|it| it.0 == first), "the wrong clock has expired a snapshot");
+    #[test]
+    fn continues_after_snapshot_from_future() {
+        let Some(on) = &Local::new(Engine::Tofu) else { return };
+        spec(on, "* * * * *", "retention = { last = 3, daily = 2 }");
+        on.apply();
+        on.etcdctl("a", &["put", "fruit", "apple"]);
+        let first = manifests(on).remove(0).0;
+        let tomorrow = first["taken"].as_i64().unwrap() + 24 * 3600;
+        let dates =
+            || manifests(on).iter().map(|it| it.0["taken"].as_i64().unwrap()).collect::<Vec<_>>();
 
-    on.etcdctl("a", &["put", "fruit", "pear"]);
-    let before = dates();
-    on.apply();
-    let is_later = |it: &serde_json::Value| {
-        it["slot"].is_i64() && !before.contains(&it["taken"].as_i64().unwrap())
-    };
-    wait_for("a scheduled snapshot", || manifests(on).into_iter().find(|it| is_later(&it.0)));
-    on.plan().never_prints("is dated in the future");
+        // libfaketime cannot be loaded into the static agent that hosts get.
+        let mut service = Command::new("faketime");
+        service.args(["-f", "+30d"]).arg(agents::built()).args(stop_service(on, "a"));
+        service.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").stdout(Stdio::null()).process_group(0);
+        let Ok(mut service) = service.spawn() else {
+            return record_or_fail_in_ci(
+                "faketime is not installed; `scripts/setup all` installs it",
+            );
+        };
+        wait_for("a snapshot from the future", || dates().into_iter().find(|it| tomorrow < *it));
+        std::thread::sleep(std::time::Duration::from_secs(2));
+        kill_process_group(Pid::from_child(&service), Signal::KILL).unwrap();
+        service.wait().unwrap();
+        assert!(
+            manifests(on).iter().any(|it| it.0 == first),
+            "the wrong clock has expired a snapshot"
+        );
 
-    let restore =
-        "restore = { generation = 1, directory = \"/srv/etcd\", discard_current_data = true }";
-    let config = fs::read_to_string(on.path("main.tf")).unwrap();
-    on.config(&config.replacen("members = {", &format!("{restore}\n  members = {{"), 1));
-    on.apply();
-    assert_eq!(on.etcdctl("a", &["get", "fruit", "--print-value-only"]), "pear");
+        on.etcdctl("a", &["put", "fruit", "pear"]);
+        let before = dates();
+        on.apply();
+        let is_later = |it: &serde_json::Value| {
+            it["slot"].is_i64() && !before.contains(&it["taken"].as_i64().unwrap())
+        };
+        wait_for("a scheduled snapshot", || manifests(on).into_iter().find(|it| is_later(&it.0)));
+        on.plan().never_prints("is dated in the future");
+
+        let restore =
+            "restore = { generation = 1, directory = \"/srv/etcd\", discard_current_data = true }";
+        let config = fs::read_to_string(on.path("main.tf")).unwrap();
+        on.config(&config.replacen("members = {", &format!("{restore}\n  members = {{"), 1));
+        on.apply();
+        assert_eq!(on.etcdctl("a", &["get", "fruit", "--print-value-only"]), "pear");
+    }
 }

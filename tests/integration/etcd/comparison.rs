@@ -26,55 +26,6 @@ fn revision(on: &Local, node: &str) -> u64 {
     status[0]["Status"]["header"]["revision"].as_u64().unwrap()
 }
 
-#[test]
-fn never_counts_copy_of_corrupt_leader() {
-    const SETTINGS: &str =
-        "extra_args = [\"--corrupt-check-time=1s\", \"--snapshot-catchup-entries=30\"]";
-    let Some(on) = &Local::new(Engine::Terraform) else { return };
-    on.spec(&ABC, SETTINGS);
-    on.apply();
-    let [leader, intact, stopped] = crate::etcd::corruption::leader_first(on);
-    end(on, stopped);
-    on.etcdctl(leader, &["put", "fruit", "apple"]);
-    // The leader shortens its log after every hundred entries.
-    for _ in 0..140 {
-        on.etcdctl(leader, &["put", "filler", "x"]);
-    }
-    // The file must not change while it is edited, or the edit would hit other pages.
-    on.etcdctl(leader, &["put", "filler", "finished"]);
-    wait_for_value(&database(on, leader), b"finished");
-    change_fruit(on, leader);
-    wait_for_alarm(on, intact);
-    let before_dispute = fs::read(on.path("terraform.tfstate")).unwrap();
-
-    on.plan().prints("different data").never_prints("clear the CORRUPT alarm");
-    on.apply_fails().prints("the `member` whose data to keep");
-    assert!(on.processes(stopped, "etcd").is_empty());
-
-    on.start_service(stopped, "etcd-prod");
-    until_within(LIMIT, "the copy of the leader's data", || {
-        let content = fs::read(database(on, stopped)).ok()?;
-        content.windows(5).any(|it| it == b"grape").then_some(())
-    });
-    let member = id(on, intact);
-    // The second time, no state remembers the dispute, as if only a plan had found it.
-    for _ in 0..2 {
-        let apply = on.run(&["apply", "-auto-approve"]).prints("different data");
-        apply.never_prints(&format!("remove {intact} from the cluster"));
-        assert_eq!(id(on, intact), member);
-        fs::write(on.path("terraform.tfstate"), &before_dispute).unwrap();
-    }
-
-    let restore =
-        format!("restore = {{ generation = 1, from = \"survivor\", member = {intact:?} }}");
-    on.spec(&ABC, &format!("{SETTINGS}\n  {restore}"));
-    on.apply();
-    on.plan().plans_nothing().never_prints("different data");
-    for node in ABC {
-        holds_the_fruit(on, node);
-    }
-}
-
 /// Returns the positions of the values of `consistent_index` in a database file. Old pages may have earlier values.
 fn index_positions(content: &[u8]) -> Vec<usize> {
     const KEY: &[u8] = b"consistent_index";
@@ -117,43 +68,98 @@ fn skip_write(on: &Local, nodes: &[&str], through: &str) {
     }
 }
 
-#[test]
-fn rebuilds_member_that_skipped_write() {
-    let Some(on) = &Local::new(Engine::Tofu) else { return };
-    let [leader, other, lagging] = create(on, SHORT);
-    let before = [leader, other].map(|it| id(on, it));
-    skip_write(on, &[lagging], leader);
-    on.etcdctl(leader, &["compact", "--physical", &revision(on, leader).to_string()]);
+mod ci {
+    use super::*;
 
-    on.apply_until_clean().prints(&format!("{lagging}: the member's data differs"));
-    holds_the_fruit(on, lagging);
-    assert_eq!([leader, other].map(|it| id(on, it)), before);
-}
+    #[test]
+    fn never_counts_copy_of_corrupt_leader() {
+        const SETTINGS: &str =
+            "extra_args = [\"--corrupt-check-time=1s\", \"--snapshot-catchup-entries=30\"]";
+        let Some(on) = &Local::new(Engine::Terraform) else { return };
+        on.spec(&ABC, SETTINGS);
+        on.apply();
+        let [leader, intact, stopped] = crate::etcd::corruption::leader_first(on);
+        end(on, stopped);
+        on.etcdctl(leader, &["put", "fruit", "apple"]);
+        // The leader shortens its log after every hundred entries.
+        for _ in 0..140 {
+            on.etcdctl(leader, &["put", "filler", "x"]);
+        }
+        // The file must not change while it is edited, or the edit would hit other pages.
+        on.etcdctl(leader, &["put", "filler", "finished"]);
+        wait_for_value(&database(on, leader), b"finished");
+        change_fruit(on, leader);
+        wait_for_alarm(on, intact);
+        let before_dispute = fs::read(on.path("terraform.tfstate")).unwrap();
 
-#[test]
-fn keeps_member_that_is_ahead_of_majority() {
-    let Some(on) = &Local::new(Engine::Tofu) else { return };
-    let [ahead, second, third] = create(on, SHORT);
-    skip_write(on, &[second, third], ahead);
-    on.run(&["apply", "-auto-approve"]).prints("different data").never_prints("from the cluster");
+        on.plan().prints("different data").never_prints("clear the CORRUPT alarm");
+        on.apply_fails().prints("the `member` whose data to keep");
+        assert!(on.processes(stopped, "etcd").is_empty());
 
-    let restore =
-        format!("restore = {{ generation = 1, from = \"survivor\", member = {ahead:?} }}");
-    on.spec(&ABC, &format!("{SHORT}\n  {restore}"));
-    on.apply_until_clean();
-    holds_the_fruit(on, third);
-}
+        on.start_service(stopped, "etcd-prod");
+        until_within(LIMIT, "the copy of the leader's data", || {
+            let content = fs::read(database(on, stopped)).ok()?;
+            content.windows(5).any(|it| it == b"grape").then_some(())
+        });
+        let member = id(on, intact);
+        // The second time, no state remembers the dispute, as if only a plan had found it.
+        for _ in 0..2 {
+            let apply = on.run(&["apply", "-auto-approve"]).prints("different data");
+            apply.never_prints(&format!("remove {intact} from the cluster"));
+            assert_eq!(id(on, intact), member);
+            fs::write(on.path("terraform.tfstate"), &before_dispute).unwrap();
+        }
 
-#[test]
-fn compares_idle_cluster_after_compaction_and_restart() {
-    let Some(on) = &Local::new(Engine::Terraform) else { return };
-    let [leader, _, restarted] = create(on, SHORT);
-    on.etcdctl(leader, &["compact", "--physical", &revision(on, leader).to_string()]);
-    on.etcdctl(restarted, &["defrag"]);
-    end(on, restarted);
-    on.apply();
+        let restore =
+            format!("restore = {{ generation = 1, from = \"survivor\", member = {intact:?} }}");
+        on.spec(&ABC, &format!("{SETTINGS}\n  {restore}"));
+        on.apply();
+        on.plan().plans_nothing().never_prints("different data");
+        for node in ABC {
+            holds_the_fruit(on, node);
+        }
+    }
 
-    on.spec(&[leader, restarted, "d"], SHORT);
-    on.apply_until_clean();
-    holds_the_fruit(on, "d");
+    #[test]
+    fn rebuilds_member_that_skipped_write() {
+        let Some(on) = &Local::new(Engine::Tofu) else { return };
+        let [leader, other, lagging] = create(on, SHORT);
+        let before = [leader, other].map(|it| id(on, it));
+        skip_write(on, &[lagging], leader);
+        on.etcdctl(leader, &["compact", "--physical", &revision(on, leader).to_string()]);
+
+        on.apply_until_clean().prints(&format!("{lagging}: the member's data differs"));
+        holds_the_fruit(on, lagging);
+        assert_eq!([leader, other].map(|it| id(on, it)), before);
+    }
+
+    #[test]
+    fn keeps_member_that_is_ahead_of_majority() {
+        let Some(on) = &Local::new(Engine::Tofu) else { return };
+        let [ahead, second, third] = create(on, SHORT);
+        skip_write(on, &[second, third], ahead);
+        on.run(&["apply", "-auto-approve"])
+            .prints("different data")
+            .never_prints("from the cluster");
+
+        let restore =
+            format!("restore = {{ generation = 1, from = \"survivor\", member = {ahead:?} }}");
+        on.spec(&ABC, &format!("{SHORT}\n  {restore}"));
+        on.apply_until_clean();
+        holds_the_fruit(on, third);
+    }
+
+    #[test]
+    fn compares_idle_cluster_after_compaction_and_restart() {
+        let Some(on) = &Local::new(Engine::Terraform) else { return };
+        let [leader, _, restarted] = create(on, SHORT);
+        on.etcdctl(leader, &["compact", "--physical", &revision(on, leader).to_string()]);
+        on.etcdctl(restarted, &["defrag"]);
+        end(on, restarted);
+        on.apply();
+
+        on.spec(&[leader, restarted, "d"], SHORT);
+        on.apply_until_clean();
+        holds_the_fruit(on, "d");
+    }
 }

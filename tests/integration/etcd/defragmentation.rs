@@ -74,50 +74,54 @@ fn period(on: &Local, node: &str) -> [String; 2] {
     })
 }
 
-#[test]
-#[ignore = "filling the database and waiting for the schedule take a minute; `make soak` runs it"]
-fn defragments_itself_under_load() {
-    let Some(on) = Local::new(Engine::Terraform) else { return };
-    on.spec(&ABC, PLAIN);
-    on.apply_until_clean();
-    fragment(&on);
-    let before = ABC.map(|it| (file_size(&on, it), on.processes(it, "etcd")));
-    let leader = ABC.into_iter().find(|it| is_leader(&on, it)).unwrap();
+mod soak {
+    use super::*;
 
-    let is_over = AtomicBool::new(false);
-    let put =
-        |node: &str, key: &str| on.command_of(node, &["put", key, "x", "--command-timeout=30s"]);
-    let writes = thread::scope(|scope| {
-        let writer = scope.spawn(|| write(put, &is_over));
-        on.spec(&ABC, &format!("{PLAIN}\n  defragmentation = {{ schedule = \"* * * * *\" }}"));
-        on.apply().prints("set up scheduled defragmentation on a, b, c");
-        until_within(LIMIT, "all members are defragmented", || {
-            let is_done = |it: &&str| {
-                on.service_log(it, "defragment-etcd-prod")
-                    .is_some_and(|log| log.contains("defragmented from"))
-            };
-            ABC.iter().all(is_done).then_some(())
+    #[test]
+    fn defragments_itself_under_load() {
+        let Some(on) = Local::new(Engine::Terraform) else { return };
+        on.spec(&ABC, PLAIN);
+        on.apply_until_clean();
+        fragment(&on);
+        let before = ABC.map(|it| (file_size(&on, it), on.processes(it, "etcd")));
+        let leader = ABC.into_iter().find(|it| is_leader(&on, it)).unwrap();
+
+        let is_over = AtomicBool::new(false);
+        let put = |node: &str, key: &str| {
+            on.command_of(node, &["put", key, "x", "--command-timeout=30s"])
+        };
+        let writes = thread::scope(|scope| {
+            let writer = scope.spawn(|| write(put, &is_over));
+            on.spec(&ABC, &format!("{PLAIN}\n  defragmentation = {{ schedule = \"* * * * *\" }}"));
+            on.apply().prints("set up scheduled defragmentation on a, b, c");
+            until_within(LIMIT, "all members are defragmented", || {
+                let is_done = |it: &&str| {
+                    on.service_log(it, "defragment-etcd-prod")
+                        .is_some_and(|log| log.contains("defragmented from"))
+                };
+                ABC.iter().all(is_done).then_some(())
+            });
+            is_over.store(true, Ordering::Relaxed);
+            writer.join().unwrap()
         });
-        is_over.store(true, Ordering::Relaxed);
-        writer.join().unwrap()
-    });
-    println!("{} writes, longest wait {:?}", writes.acknowledged.len(), writes.longest);
-    assert_eq!(writes.errors, [""; 0]);
-    assert!(!writes.acknowledged.is_empty());
+        println!("{} writes, longest wait {:?}", writes.acknowledged.len(), writes.longest);
+        assert_eq!(writes.errors, [""; 0]);
+        assert!(!writes.acknowledged.is_empty());
 
-    for (node, (size, processes)) in ABC.into_iter().zip(before) {
-        assert!(file_size(&on, node) < size / 4, "{node}");
-        assert_eq!(on.processes(node, "etcd"), processes, "{node} has restarted");
-        let keys = on.etcdctl(node, &["get", "--prefix", "load/", "--keys-only"]);
-        let keys: BTreeSet<_> = keys.split_whitespace().map(str::to_owned).collect();
-        assert_eq!(keys, writes.acknowledged, "{node}");
+        for (node, (size, processes)) in ABC.into_iter().zip(before) {
+            assert!(file_size(&on, node) < size / 4, "{node}");
+            assert_eq!(on.processes(node, "etcd"), processes, "{node} has restarted");
+            let keys = on.etcdctl(node, &["get", "--prefix", "load/", "--keys-only"]);
+            let keys: BTreeSet<_> = keys.split_whitespace().map(str::to_owned).collect();
+            assert_eq!(keys, writes.acknowledged, "{node}");
+        }
+        let mut periods = ABC.map(|it| (period(&on, it), it));
+        periods.sort();
+        assert!(periods.windows(2).all(|it| it[0].0[1] < it[1].0[0]), "{periods:?}");
+        assert_eq!(periods[2].1, leader, "{periods:?}");
+        on.plan_is_empty();
+        on.destroy();
+        let unit = "etc/systemd/system/defragment-etcd-prod.service";
+        assert!(ABC.iter().all(|it| !on.root(it).join(unit).exists()));
     }
-    let mut periods = ABC.map(|it| (period(&on, it), it));
-    periods.sort();
-    assert!(periods.windows(2).all(|it| it[0].0[1] < it[1].0[0]), "{periods:?}");
-    assert_eq!(periods[2].1, leader, "{periods:?}");
-    on.plan_is_empty();
-    on.destroy();
-    let unit = "etc/systemd/system/defragment-etcd-prod.service";
-    assert!(ABC.iter().all(|it| !on.root(it).join(unit).exists()));
 }

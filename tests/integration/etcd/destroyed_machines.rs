@@ -5,8 +5,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use harness::engine::Engine;
-use harness::local_etcd::{Local, VERSION};
+use harness::local_etcd::Local;
 use harness::processes::{Running, children, until_within};
+use harness::versions::ETCD;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::etcd::backups::{ABC, manifests};
@@ -44,7 +45,7 @@ resource "terraform_data" "machine" {{
 
 resource "ha_etcd_cluster" "this" {{
   name    = "prod"
-  version = "{VERSION}"
+  version = "{ETCD}"
   members = {{ for key, machine in local.machines : key => {{ host = {{
     address = machine.address, transport = "local", root = "{hosts}/${{key}}"
     instance_id = terraform_data.machine[key].id
@@ -79,122 +80,129 @@ fn take_snapshot(on: &Local) {
     on.apply();
 }
 
-#[test]
-fn refuses_to_replace_machines_with_restored_data() {
-    let Some(on) = &create("") else { return };
-    take_snapshot(on);
-    configure(on, &[], FROM_DIRECTORY);
-    let log = on.path("restore.log");
-    let mut apply = on.command(&["apply", "-auto-approve"]);
-    apply.env("TF_LOG_PROVIDER", "INFO").env("TF_LOG_PATH", &log);
-    let running =
-        Running::new(apply.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
-    until_within(LIMIT, "the switch to the restored data", || {
-        let log = fs::read_to_string(&log).unwrap_or_default();
-        log.contains("moved the data from before the restore aside").then_some(())
-    });
-    for provider in children(running.pid()) {
-        kill_process(Pid::from_raw(provider.try_into().unwrap()).unwrap(), Signal::KILL).unwrap();
+mod ci {
+    use super::*;
+
+    #[test]
+    fn refuses_to_replace_machines_with_restored_data() {
+        let Some(on) = &create("") else { return };
+        take_snapshot(on);
+        configure(on, &[], FROM_DIRECTORY);
+        let log = on.path("restore.log");
+        let mut apply = on.command(&["apply", "-auto-approve"]);
+        apply.env("TF_LOG_PROVIDER", "INFO").env("TF_LOG_PATH", &log);
+        let running =
+            Running::new(apply.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
+        until_within(LIMIT, "the switch to the restored data", || {
+            let log = fs::read_to_string(&log).unwrap_or_default();
+            log.contains("moved the data from before the restore aside").then_some(())
+        });
+        for provider in children(running.pid()) {
+            kill_process(Pid::from_raw(provider.try_into().unwrap()).unwrap(), Signal::KILL)
+                .unwrap();
+        }
+        assert!(!running.end_within(LIMIT).status.success());
+
+        configure(on, &ABC, FROM_DIRECTORY);
+        on.apply_fails().prints("generation 1 has already replaced the data");
+        configure(on, &[], FROM_DIRECTORY);
+        on.apply_until_clean();
+        holds_the_fruit(on, "c");
     }
-    assert!(!running.end_within(LIMIT).status.success());
 
-    configure(on, &ABC, FROM_DIRECTORY);
-    on.apply_fails().prints("generation 1 has already replaced the data");
-    configure(on, &[], FROM_DIRECTORY);
-    on.apply_until_clean();
-    holds_the_fruit(on, "c");
-}
+    #[test]
+    fn refuses_damaged_survivor() {
+        let Some(on) = &create("") else { return };
+        end(on, "c");
+        fs::write(on.root("c").join("var/lib/etcd/prod/member/snap/db"), vec![7; 1 << 16]).unwrap();
+        on.start_service("c", "etcd-prod");
+        until_within(LIMIT, "the report of the damage", || {
+            on.plan().has("c: the member's data is damaged").then_some(())
+        });
 
-#[test]
-fn refuses_damaged_survivor() {
-    let Some(on) = &create("") else { return };
-    end(on, "c");
-    fs::write(on.root("c").join("var/lib/etcd/prod/member/snap/db"), vec![7; 1 << 16]).unwrap();
-    on.start_service("c", "etcd-prod");
-    until_within(LIMIT, "the report of the damage", || {
-        on.plan().has("c: the member's data is damaged").then_some(())
-    });
-
-    configure(on, &["a", "b"], FROM_SURVIVOR);
-    on.apply_fails().prints(LOST_QUORUM).prints("the data of c is damaged");
-    holds_the_fruit(on, "a");
-}
-
-#[test]
-fn refuses_outvoted_survivor() {
-    const CHECKED: &str = "extra_args = [\"--corrupt-check-time=1s\"]";
-    let Some(on) = &create(CHECKED) else { return };
-    change_fruit(on, "c");
-    wait_for_alarm(on, "c");
-    on.plan().prints("c: the member's data differs");
-
-    configure(on, &["a", "b"], &format!("{CHECKED}\n{FROM_SURVIVOR}"));
-    on.apply_fails().prints(LOST_QUORUM).prints("the data of c differs from that of a majority");
-}
-
-#[test]
-fn compares_survivor_without_alarm() {
-    let Some(on) = &create("") else { return };
-    change_fruit(on, "c");
-    configure(on, &["a", "b"], FROM_SURVIVOR);
-    on.apply_fails().prints("the data of c differs from that of a majority");
-
-    configure(on, &["b", "c"], FROM_SURVIVOR);
-    on.apply_until_clean().prints("The restore will keep the data of a");
-    for node in ABC {
-        holds_the_fruit(on, node);
+        configure(on, &["a", "b"], FROM_SURVIVOR);
+        on.apply_fails().prints(LOST_QUORUM).prints("the data of c is damaged");
+        holds_the_fruit(on, "a");
     }
-}
 
-#[test]
-fn refuses_latest_snapshot_on_replaced_machine() {
-    let Some(on) = &create("") else { return };
-    // The name of a snapshot has its second.
-    std::thread::sleep(Duration::from_secs(1));
-    take_snapshot(on);
-    let all = manifests(on);
-    assert_eq!(all.len(), 2);
-    for ((_, data), node) in all.iter().zip(["c", "a"]) {
-        for file in [data.clone(), data.with_extension("").with_extension("json")] {
-            let directory = on.root(node).join("srv/etcd");
-            fs::create_dir_all(&directory).unwrap();
-            fs::rename(&file, directory.join(file.file_name().unwrap())).unwrap();
+    #[test]
+    fn refuses_outvoted_survivor() {
+        const CHECKED: &str = "extra_args = [\"--corrupt-check-time=1s\"]";
+        let Some(on) = &create(CHECKED) else { return };
+        change_fruit(on, "c");
+        wait_for_alarm(on, "c");
+        on.plan().prints("c: the member's data differs");
+
+        configure(on, &["a", "b"], &format!("{CHECKED}\n{FROM_SURVIVOR}"));
+        on.apply_fails()
+            .prints(LOST_QUORUM)
+            .prints("the data of c differs from that of a majority");
+    }
+
+    #[test]
+    fn compares_survivor_without_alarm() {
+        let Some(on) = &create("") else { return };
+        change_fruit(on, "c");
+        configure(on, &["a", "b"], FROM_SURVIVOR);
+        on.apply_fails().prints("the data of c differs from that of a majority");
+
+        configure(on, &["b", "c"], FROM_SURVIVOR);
+        on.apply_until_clean().prints("The restore will keep the data of a");
+        for node in ABC {
+            holds_the_fruit(on, node);
         }
     }
-    let newest = all[1].0["name"].as_str().unwrap();
 
-    for replaced in [&["a", "b"][..], &["a"]] {
-        configure(on, replaced, FROM_DIRECTORY);
-        on.apply_fails()
-            .prints(&format!("{newest}, which is only on a"))
-            .prints("`restore.snapshot`");
+    #[test]
+    fn refuses_latest_snapshot_on_replaced_machine() {
+        let Some(on) = &create("") else { return };
+        // The name of a snapshot has its second.
+        std::thread::sleep(Duration::from_secs(1));
+        take_snapshot(on);
+        let all = manifests(on);
+        assert_eq!(all.len(), 2);
+        for ((_, data), node) in all.iter().zip(["c", "a"]) {
+            for file in [data.clone(), data.with_extension("").with_extension("json")] {
+                let directory = on.root(node).join("srv/etcd");
+                fs::create_dir_all(&directory).unwrap();
+                fs::rename(&file, directory.join(file.file_name().unwrap())).unwrap();
+            }
+        }
+        let newest = all[1].0["name"].as_str().unwrap();
+
+        for replaced in [&["a", "b"][..], &["a"]] {
+            configure(on, replaced, FROM_DIRECTORY);
+            on.apply_fails()
+                .prints(&format!("{newest}, which is only on a"))
+                .prints("`restore.snapshot`");
+        }
+        configure(on, &["b", "c"], FROM_DIRECTORY);
+        on.apply_until_clean().prints(&format!("`latest` stands for the snapshot {newest}"));
+        holds_the_fruit(on, "c");
     }
-    configure(on, &["b", "c"], FROM_DIRECTORY);
-    on.apply_until_clean().prints(&format!("`latest` stands for the snapshot {newest}"));
-    holds_the_fruit(on, "c");
-}
 
-#[test]
-fn refuses_to_move_entries_while_their_ids_are_removed() {
-    let Some(on) = &create("") else { return };
-    let element = |key: &str, node: &str| on.element(key, on.address(node));
-    let members = [element("a", "a"), element("b", "d"), element("c", "e")].concat();
-    on.config(&format!(
-        "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  members = {{\n{members}  }}\n}}\n"
-    ));
-    on.plan_fails().prints(LOST_QUORUM).prints("the machines of b, c");
-}
+    #[test]
+    fn refuses_to_move_entries_while_their_ids_are_removed() {
+        let Some(on) = &create("") else { return };
+        let element = |key: &str, node: &str| on.element(key, on.address(node));
+        let members = [element("a", "a"), element("b", "d"), element("c", "e")].concat();
+        on.config(&format!(
+            "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"prod\"\n  version = \"{ETCD}\"\n  members = {{\n{members}  }}\n}}\n"
+        ));
+        on.plan_fails().prints(LOST_QUORUM).prints("the machines of b, c");
+    }
 
-#[test]
-fn warns_of_tainted_cluster_with_protection() {
-    let Some(on) = &create("") else { return };
-    let mark = |verb: &str| {
-        let mut command = on.bare();
-        command.args([verb, "ha_etcd_cluster.this"]);
-        on.output(verb, command).succeeds();
-    };
-    mark("taint");
-    on.plan().prints("the apply is expected to fail").prints("`terraform untaint`");
-    mark("untaint");
-    on.plan_is_empty();
+    #[test]
+    fn warns_of_tainted_cluster_with_protection() {
+        let Some(on) = &create("") else { return };
+        let mark = |verb: &str| {
+            let mut command = on.bare();
+            command.args([verb, "ha_etcd_cluster.this"]);
+            on.output(verb, command).succeeds();
+        };
+        mark("taint");
+        on.plan().prints("the apply is expected to fail").prints("`terraform untaint`");
+        mark("untaint");
+        on.plan_is_empty();
+    }
 }

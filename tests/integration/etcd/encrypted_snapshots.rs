@@ -8,16 +8,17 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use agent_api::BackUpRequest;
 use formats::backup::Manifest;
+use harness::agent_client::Agent;
+use harness::gateway::files;
 use harness::guide::{blocks, shell};
 use harness::hand_made_etcd::HandMadeEtcd;
-use harness::local_etcd::{Local, VERSION};
+use harness::local_etcd::Local;
 use harness::processes::stdout_of;
+use harness::versions::ETCD;
 use tokio::runtime::Builder;
 
-use crate::etcd::gateway::files;
 use crate::etcd::one_member::{EXAMPLE, GUIDE, OneMember, flip_bit};
 use crate::etcd::restores::restore;
-use crate::support::agent_client::Agent;
 
 /// A value that must not appear in any file outside etcd's data directory.
 const CONFIDENTIAL: &str = "a-confidential-apple";
@@ -57,92 +58,98 @@ fn assert_age_decrypts(on: &Local, data: &Path) {
     assert_eq!(restored.etcdctl(&["get", "fruit", "--print-value-only"]), CONFIDENTIAL);
 }
 
-#[test]
-#[ignore = "snapshots, drills and restores take a minute; `make soak` runs it"]
-fn encrypts_drills_and_restores_snapshots() {
-    let Some(cluster) = OneMember::new(VERSION) else { return };
-    let on = &cluster.on;
-    let [(identity, recipient), (_, second), (wrong, _)] =
-        ["key.txt", "second.txt", "wrong.txt"].map(|it| generate_key(on, it));
-    let spec = |restore: &str, trigger: u32| {
-        let backup = format!(
-            "encryption = {{ recipients = [\"{second}\", \"{recipient}\"] }}\n  \
-             restore_drill = {{ schedule = \"@yearly\" }}\n  triggers = {{ it = \"{trigger}\" }}"
-        );
-        cluster.spec(restore, Some(&backup));
-    };
-    cluster.spec("", None);
-    cluster.apply();
-    on.etcdctl("a", &["put", "fruit", CONFIDENTIAL]);
-    spec("", 0);
-    cluster.apply();
-    cluster.plan_is_empty();
-    let (first, data) = cluster.stored().pop().unwrap();
-    let activity = cluster.activity();
-    assert_eq!(activity.drill_failure, None);
-    assert_eq!(activity.drill.unwrap().snapshot, first.name);
-    assert_no_plaintext(&cluster, &identity);
-    assert_age_decrypts(on, &data);
+mod soak {
+    use super::*;
 
-    on.etcdctl("a", &["put", "fruit", "pear"]);
-    spec("", 1);
-    cluster.apply();
-    let (damaged, data) = cluster.stored().pop().unwrap();
-    assert_ne!(damaged.name, first.name);
-    flip_bit(&data);
-
-    spec(&restore(1, "store = \"s\", discard_current_data = true"), 1);
-    cluster.refuses(None).prints("HA_RECOVERY_IDENTITY");
-    cluster
-        .refuses(Some(&wrong))
-        .prints("the file is not encrypted to this identity")
-        .never_prints(&wrong);
-    let latest =
-        |it: &Manifest| format!("`latest` stands for the snapshot {}, which was taken", it.name);
-    // A plan reads only manifests, so it cannot see the flipped bit.
-    cluster.run(&["plan"], Some(&identity)).succeeds().prints(&latest(&damaged));
-    cluster
-        .run(&["apply", "-auto-approve"], Some(&identity))
-        .succeeds()
-        .prints(&latest(&first))
-        .prints(&format!("The newer snapshot {} is damaged and is skipped", damaged.name))
-        .never_prints(&identity);
-    assert_eq!(cluster.get("fruit"), CONFIDENTIAL);
-    cluster.plan_is_empty();
-    assert_no_plaintext(&cluster, &identity);
-    cluster.destroy();
-}
-
-#[test]
-#[ignore = "takes up to fifty snapshots; `make soak` runs it"]
-fn keeps_two_snapshots_of_one_second() {
-    let Some(cluster) = OneMember::new(VERSION) else { return };
-    cluster.spec("", Some(""));
-    cluster.apply();
-    let mut taken: Vec<Manifest> = cluster.stored().into_iter().map(|it| it.0).collect();
-    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        let mut agent = Agent::start(&cluster.on.root("a")).await;
-        let request = BackUpRequest {
-            claim: Some(agent.lock("snapshots").await),
-            settings: b"/etc/etcd-backup/prod_x.json".to_vec().into(),
-            ..BackUpRequest::default()
+    #[test]
+    fn encrypts_drills_and_restores_snapshots() {
+        let Some(cluster) = OneMember::new(ETCD) else { return };
+        let on = &cluster.on;
+        let [(identity, recipient), (_, second), (wrong, _)] =
+            ["key.txt", "second.txt", "wrong.txt"].map(|it| generate_key(on, it));
+        let spec = |restore: &str, trigger: u32| {
+            let backup = format!(
+                "encryption = {{ recipients = [\"{second}\", \"{recipient}\"] }}\n  \
+                 restore_drill = {{ schedule = \"@yearly\" }}\n  triggers = {{ it = \"{trigger}\" }}"
+            );
+            cluster.spec(restore, Some(&backup));
         };
-        let mut is_same_second = false;
-        while !is_same_second {
-            assert!(taken.len() < 50, "no snapshot was requested in the second of the one before");
-            // A write gives each snapshot another content.
-            cluster.on.etcdctl("a", &["put", "fruit", &taken.len().to_string()]);
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-            is_same_second = now == taken.last().unwrap().taken.unsigned_abs();
-            let reply = agent.client.back_up(request.clone()).await.unwrap().into_inner();
-            taken.push(serde_json::from_slice(&reply.manifest).unwrap());
-        }
-    });
-    let stored = cluster.stored();
-    let expected: BTreeSet<_> = taken.iter().map(|it| (&it.name, &it.sha256)).collect();
-    let found: BTreeSet<_> = stored.iter().map(|it| (&it.0.name, &it.0.sha256)).collect();
-    assert_eq!((found, stored.len()), (expected, taken.len()));
-    assert!(stored.iter().all(|it| it.1.exists()), "{stored:?}");
-    cluster.plan_is_empty();
+        cluster.spec("", None);
+        cluster.apply();
+        on.etcdctl("a", &["put", "fruit", CONFIDENTIAL]);
+        spec("", 0);
+        cluster.apply();
+        cluster.plan_is_empty();
+        let (first, data) = cluster.stored().pop().unwrap();
+        let activity = cluster.activity();
+        assert_eq!(activity.drill_failure, None);
+        assert_eq!(activity.drill.unwrap().snapshot, first.name);
+        assert_no_plaintext(&cluster, &identity);
+        assert_age_decrypts(on, &data);
+
+        on.etcdctl("a", &["put", "fruit", "pear"]);
+        spec("", 1);
+        cluster.apply();
+        let (damaged, data) = cluster.stored().pop().unwrap();
+        assert_ne!(damaged.name, first.name);
+        flip_bit(&data);
+
+        spec(&restore(1, "store = \"s\", discard_current_data = true"), 1);
+        cluster.refuses(None).prints("HA_RECOVERY_IDENTITY");
+        cluster
+            .refuses(Some(&wrong))
+            .prints("the file is not encrypted to this identity")
+            .never_prints(&wrong);
+        let latest = |it: &Manifest| {
+            format!("`latest` stands for the snapshot {}, which was taken", it.name)
+        };
+        // A plan reads only manifests, so it cannot see the flipped bit.
+        cluster.run(&["plan"], Some(&identity)).succeeds().prints(&latest(&damaged));
+        cluster
+            .run(&["apply", "-auto-approve"], Some(&identity))
+            .succeeds()
+            .prints(&latest(&first))
+            .prints(&format!("The newer snapshot {} is damaged and is skipped", damaged.name))
+            .never_prints(&identity);
+        assert_eq!(cluster.get("fruit"), CONFIDENTIAL);
+        cluster.plan_is_empty();
+        assert_no_plaintext(&cluster, &identity);
+        cluster.destroy();
+    }
+
+    #[test]
+    fn keeps_two_snapshots_of_one_second() {
+        let Some(cluster) = OneMember::new(ETCD) else { return };
+        cluster.spec("", Some(""));
+        cluster.apply();
+        let mut taken: Vec<Manifest> = cluster.stored().into_iter().map(|it| it.0).collect();
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let mut agent = Agent::start(&cluster.on.root("a")).await;
+            let request = BackUpRequest {
+                claim: Some(agent.lock("snapshots").await),
+                settings: b"/etc/etcd-backup/prod_x.json".to_vec().into(),
+                ..BackUpRequest::default()
+            };
+            let mut is_same_second = false;
+            while !is_same_second {
+                assert!(
+                    taken.len() < 50,
+                    "no snapshot was requested in the second of the one before"
+                );
+                // A write gives each snapshot another content.
+                cluster.on.etcdctl("a", &["put", "fruit", &taken.len().to_string()]);
+                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+                is_same_second = now == taken.last().unwrap().taken.unsigned_abs();
+                let reply = agent.client.back_up(request.clone()).await.unwrap().into_inner();
+                taken.push(serde_json::from_slice(&reply.manifest).unwrap());
+            }
+        });
+        let stored = cluster.stored();
+        let expected: BTreeSet<_> = taken.iter().map(|it| (&it.name, &it.sha256)).collect();
+        let found: BTreeSet<_> = stored.iter().map(|it| (&it.0.name, &it.0.sha256)).collect();
+        assert_eq!((found, stored.len()), (expected, taken.len()));
+        assert!(stored.iter().all(|it| it.1.exists()), "{stored:?}");
+        cluster.plan_is_empty();
+    }
 }

@@ -4,9 +4,13 @@ use std::fs;
 
 use harness::local_etcd::Local;
 
-use crate::support::engines::for_each_engine_with_etcd;
+use crate::engines::for_each_engine;
 
-for_each_engine_with_etcd![imports_from_any_host, explains_failed_import,];
+for_each_engine! {
+    with Local::new;
+    imports_from_any_host: terraform in ci, tofu in soak;
+    explains_failed_import: terraform in ci, tofu in soak;
+}
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 const STATE: &str = "terraform.tfstate";

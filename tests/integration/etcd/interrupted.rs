@@ -11,12 +11,13 @@ use harness::processes::{Running, children, until, until_within};
 use harness::run::Run;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-use crate::support::engines::for_each_engine_with_etcd;
+use crate::engines::for_each_engine;
 
-for_each_engine_with_etcd![
-    cleans_up_after_interrupt;
-    once cleans_up_after_killed_provider,
-];
+for_each_engine! {
+    with Local::new;
+    cleans_up_after_interrupt: terraform in ci, tofu in soak;
+    cleans_up_after_killed_provider: terraform in ci;
+}
 
 const LIMIT: Duration = Duration::from_mins(3);
 const REST: &str = "deletion_protection = false\n  on_destroy = \"purge\"";

@@ -5,15 +5,16 @@ use std::fs;
 use harness::local_etcd::Local;
 use rustix::process::{Signal, kill_process};
 
+use crate::engines::for_each_engine;
 use crate::etcd::snapshots;
-use crate::support::engines::for_each_engine_with_etcd;
 
-for_each_engine_with_etcd![
-    creates_changes_repairs_and_destroys,
-    adds_and_removes_members,
-    reports_lost_quorum,
-    names_attribute_of_each_refusal,
-];
+for_each_engine! {
+    with Local::new;
+    creates_changes_repairs_and_destroys: terraform in test, tofu in ci;
+    adds_and_removes_members: terraform in ci, tofu in soak;
+    reports_lost_quorum: terraform in ci, tofu in soak;
+    names_attribute_of_each_refusal: terraform in ci, tofu in soak;
+}
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 

@@ -7,15 +7,17 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use harness::local_etcd::{Local, VERSION};
+use harness::local_etcd::Local;
+use harness::versions::ETCD;
 
-use crate::support::engines::for_each_engine_with_etcd;
+use crate::engines::for_each_engine;
 
-for_each_engine_with_etcd![
-    downloads_once_and_uploads_to_hosts,
-    refuses_binary_with_other_checksum,
-    installs_from_directory_without_network,
-];
+for_each_engine! {
+    with Local::new;
+    downloads_once_and_uploads_to_hosts: terraform in ci, tofu in soak;
+    refuses_binary_with_other_checksum: terraform in ci, tofu in soak;
+    installs_from_directory_without_network: terraform in ci, tofu in soak;
+}
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 
@@ -121,14 +123,14 @@ fn refuses_binary_with_other_checksum(on: &Local) {
     on.spec(&["a"], "");
     let check = |artifacts: &str, printed: &str| {
         provider(on, artifacts);
-        on.apply_fails().prints(&format!("cannot install etcd {VERSION}")).prints(printed);
-        assert!(!on.root("a").join("usr/local/lib/ha/etcd").join(VERSION).exists());
+        on.apply_fails().prints(&format!("cannot install etcd {ETCD}")).prints(printed);
+        assert!(!on.root("a").join("usr/local/lib/ha/etcd").join(ETCD).exists());
         assert!(on.processes("a", "etcd").is_empty());
     };
     check(&urls(&at, "cut"), "cannot fetch");
     let none = urls(&at, "whole").replace("/etcd-v", "/none-v");
     let known = format!(
-        "checksums = {{ \"none-v{VERSION}-linux-amd64.tar.gz\" = \"{0}\", \"none-v{VERSION}-linux-arm64.tar.gz\" = \"{0}\" }}",
+        "checksums = {{ \"none-v{ETCD}-linux-amd64.tar.gz\" = \"{0}\", \"none-v{ETCD}-linux-arm64.tar.gz\" = \"{0}\" }}",
         "a".repeat(64)
     );
     check(&(none + &known), "404");

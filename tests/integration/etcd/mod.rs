@@ -1,7 +1,4 @@
 //! End-to-end tests of etcd clusters with Terraform and OpenTofu, local hosts and real etcd.
-//!
-//! Without the binaries (`scripts/lab/binaries etcd 3.7.4`) the tests print a notice and are skipped, or fail if the environment
-//! variable CI is set.
 
 mod backups;
 mod clocks;
@@ -12,7 +9,6 @@ mod destroyed_machines;
 mod drills;
 mod encrypted_snapshots;
 mod foreign_snapshots;
-mod gateway;
 mod imports;
 mod interrupted;
 mod lifecycle;

@@ -6,13 +6,10 @@ use std::path::{Path, PathBuf};
 use formats::backup::{Activity, Manifest, activity_path, object};
 use harness::binaries::binaries;
 use harness::engine::Engine;
+use harness::gateway::{ACCESS, Gateway, SECRET};
 use harness::local_etcd::Local;
 use harness::run::Run;
 
-use crate::etcd::gateway::{ACCESS, Gateway, SECRET};
-
-/// The latest patch release of each supported etcd minor version.
-pub(crate) const VERSIONS: [&str; 3] = ["3.5.35", "3.6.16", "3.7.4"];
 /// The guide whose commands the tests run.
 pub(crate) const GUIDE: &str = include_str!("../../../docs/guides/disaster-recovery.md");
 /// The path of a snapshot in the guide's examples, without its extension.

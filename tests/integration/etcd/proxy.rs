@@ -105,67 +105,71 @@ impl Drop for Watch {
     }
 }
 
-#[test]
-fn cuts_connections_only_for_better_member() {
-    let Some(on) = Local::new(Engine::Terraform) else { return };
-    // The timeout rules out an election during the common pause.
-    on.spec(&THREE, "election_timeout = \"3s\"\n  heartbeat_interval = \"100ms\"");
-    on.apply();
-    let proxy = Proxy::configure(&on, &THREE);
-    let mut watch = proxy.watch();
-    proxy.is_watched(&mut watch, "first");
-    assert!(!proxy.anonymous(&["get", "watched"]).output().unwrap().status.success());
+mod ci {
+    use super::*;
 
-    // The checks fail without their key, so no member is known to be better, not even than a frozen one.
-    fs::rename(on.path("proxy/server.key"), on.path("proxy/gone")).unwrap();
-    proxy.until("no member passes", |it| it.passing().is_empty());
-    proxy.is_watched(&mut watch, "without checks");
-    fs::rename(on.path("proxy/gone"), on.path("proxy/server.key")).unwrap();
-    proxy.until("all members pass", |it| it.passing().len() == 3);
-    let cut = proxy.until("a status", |_| true).cut;
-    assert_eq!(cut, 0);
+    #[test]
+    fn cuts_connections_only_for_better_member() {
+        let Some(on) = Local::new(Engine::Terraform) else { return };
+        // The timeout rules out an election during the common pause.
+        on.spec(&THREE, "election_timeout = \"3s\"\n  heartbeat_interval = \"100ms\"");
+        on.apply();
+        let proxy = Proxy::configure(&on, &THREE);
+        let mut watch = proxy.watch();
+        proxy.is_watched(&mut watch, "first");
+        assert!(!proxy.anonymous(&["get", "watched"]).output().unwrap().status.success());
 
-    signal(&on, &THREE, Signal::STOP);
-    sleep(Duration::from_secs(2));
-    signal(&on, &THREE, Signal::CONT);
-    proxy.is_watched(&mut watch, "after the pause");
-    assert_eq!(proxy.until("all members pass", |it| it.passing().len() == 3).cut, 0);
+        // The checks fail without their key, so no member is known to be better, not even than a frozen one.
+        fs::rename(on.path("proxy/server.key"), on.path("proxy/gone")).unwrap();
+        proxy.until("no member passes", |it| it.passing().is_empty());
+        proxy.is_watched(&mut watch, "without checks");
+        fs::rename(on.path("proxy/gone"), on.path("proxy/server.key")).unwrap();
+        proxy.until("all members pass", |it| it.passing().len() == 3);
+        let cut = proxy.until("a status", |_| true).cut;
+        assert_eq!(cut, 0);
 
-    signal(&on, &["a"], Signal::STOP);
-    proxy.until("the watch is cut", |it| 0 < it.cut);
-    proxy.is_watched(&mut watch, "without a");
-    signal(&on, &["a"], Signal::CONT);
-    proxy.until("a passes again", |it| it.passing().len() == 3);
-}
+        signal(&on, &THREE, Signal::STOP);
+        sleep(Duration::from_secs(2));
+        signal(&on, &THREE, Signal::CONT);
+        proxy.is_watched(&mut watch, "after the pause");
+        assert_eq!(proxy.until("all members pass", |it| it.passing().len() == 3).cut, 0);
 
-#[test]
-fn follows_members_across_restart_and_serves_during_alarm() {
-    let Some(on) = Local::new(Engine::Terraform) else { return };
-    on.spec(&["a"], "quota_backend_bytes = 16777216");
-    on.apply();
-    let proxy = Proxy::configure(&on, &["a"]);
-    on.spec(&THREE, "quota_backend_bytes = 16777216");
-    on.apply();
-    proxy.until("the new members pass", |it| it.passing().len() == 3);
-    let stored = || fs::read_to_string(on.path("proxy/members.json")).ok();
-    until("the members are stored", || {
-        stored().filter(|it| it.contains(&on.address("b")) && it.contains(&on.address("c")))
-    });
+        signal(&on, &["a"], Signal::STOP);
+        proxy.until("the watch is cut", |it| 0 < it.cut);
+        proxy.is_watched(&mut watch, "without a");
+        signal(&on, &["a"], Signal::CONT);
+        proxy.until("a passes again", |it| it.passing().len() == 3);
+    }
 
-    fs::write(on.path("value"), vec![b'x'; 1 << 20]).unwrap();
-    until("the quota is exhausted", || {
-        let put = proxy
-            .client(&["put", "large"])
-            .stdin(fs::File::open(on.path("value")).unwrap())
-            .output()
-            .unwrap();
-        String::from_utf8_lossy(&put.stderr).contains("database space exceeded").then_some(())
-    });
-    drop(proxy);
-    let proxy = Proxy::start(&on);
-    signal(&on, &["a"], Signal::STOP);
-    proxy.until("only the new members pass", |it| {
-        it.passing() == [socket(&on, "b"), socket(&on, "c")]
-    });
-    assert_eq!(stdout_of(&mut proxy.client(&["del", "large"])), "1");
+    #[test]
+    fn follows_members_across_restart_and_serves_during_alarm() {
+        let Some(on) = Local::new(Engine::Terraform) else { return };
+        on.spec(&["a"], "quota_backend_bytes = 16777216");
+        on.apply();
+        let proxy = Proxy::configure(&on, &["a"]);
+        on.spec(&THREE, "quota_backend_bytes = 16777216");
+        on.apply();
+        proxy.until("the new members pass", |it| it.passing().len() == 3);
+        let stored = || fs::read_to_string(on.path("proxy/members.json")).ok();
+        until("the members are stored", || {
+            stored().filter(|it| it.contains(&on.address("b")) && it.contains(&on.address("c")))
+        });
+
+        fs::write(on.path("value"), vec![b'x'; 1 << 20]).unwrap();
+        until("the quota is exhausted", || {
+            let put = proxy
+                .client(&["put", "large"])
+                .stdin(fs::File::open(on.path("value")).unwrap())
+                .output()
+                .unwrap();
+            String::from_utf8_lossy(&put.stderr).contains("database space exceeded").then_some(())
+        });
+        drop(proxy);
+        let proxy = Proxy::start(&on);
+        signal(&on, &["a"], Signal::STOP);
+        proxy.until("only the new members pass", |it| {
+            it.passing() == [socket(&on, "b"), socket(&on, "c")]
+        });
+        assert_eq!(stdout_of(&mut proxy.client(&["del", "large"])), "1");
+    }
 }

@@ -5,14 +5,19 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::channel;
 use std::thread;
 
-use harness::local_etcd::{Local, VERSION};
+use harness::local_etcd::Local;
+use harness::versions::ETCD;
 use host::{Hosts, Target, Transport, WaitPolicy};
 use rustix::process::{Signal, kill_process};
 use serde_json::Value as Json;
 
-use crate::support::engines::for_each_engine_with_etcd;
+use crate::engines::for_each_engine;
 
-for_each_engine_with_etcd![reads_status_and_connects, reports_missing_information,];
+for_each_engine! {
+    with Local::new;
+    reads_status_and_connects: terraform in ci, tofu in soak;
+    reports_missing_information: terraform in ci, tofu in soak;
+}
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 
@@ -78,7 +83,7 @@ fn reads_status_and_connects(on: &Local) {
         let member = &reported["members"][node];
         assert!(listed.contains(&format!("{}, started, {node}", member["id"].as_str().unwrap())));
         assert_eq!((&member["reachable"], &member["learner"]), (&true.into(), &false.into()));
-        assert_eq!(member["version"], VERSION);
+        assert_eq!(member["version"], ETCD);
         assert!(0 < member["db_size"].as_u64().unwrap());
         assert!(member["certificate_expires"].as_str().unwrap().ends_with('Z'), "{member}");
     }

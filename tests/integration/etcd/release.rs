@@ -7,9 +7,12 @@ use std::process::Command;
 use harness::local_etcd::Local;
 use harness::run::Run;
 
-use crate::support::engines::for_each_engine_with_etcd;
+use crate::engines::for_each_engine;
 
-for_each_engine_with_etcd![installs_release_archive_from_mirror];
+for_each_engine! {
+    with Local::new;
+    installs_release_archive_from_mirror: terraform in soak, tofu in soak;
+}
 
 const RELEASE: &str = concat!("terraform-provider-ha_", env!("CARGO_PKG_VERSION"));
 

@@ -5,9 +5,13 @@ use std::fs;
 use harness::local_etcd::Local;
 use rustix::process::{Signal, kill_process};
 
-use crate::support::engines::for_each_engine_with_etcd;
+use crate::engines::for_each_engine;
 
-for_each_engine_with_etcd![replaces_member_without_data, leaves_lost_hosts_behind,];
+for_each_engine! {
+    with Local::new;
+    replaces_member_without_data: terraform in ci, tofu in soak;
+    leaves_lost_hosts_behind: terraform in ci, tofu in soak;
+}
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 

@@ -4,18 +4,20 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use harness::local_etcd::{Local, VERSION};
+use harness::local_etcd::Local;
 use harness::processes::{Daemon, Running, children, until};
+use harness::versions::ETCD;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use crate::engines::for_each_engine;
 use crate::etcd::repairs::end;
-use crate::support::engines::for_each_engine_with_etcd;
 
-for_each_engine_with_etcd![
-    restores_deleted_keys;
-    once restores_two_then_all_hosts,
-];
+for_each_engine! {
+    with Local::new;
+    restores_deleted_keys: terraform in ci, tofu in soak;
+    restores_two_then_all_hosts: terraform in soak;
+}
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 const DIRECTORY: &str = "directory = \"/srv/etcd\"";
@@ -26,7 +28,7 @@ fn spec(on: &Local, trigger: &str, more: &str) {
     let member = |it: &&str| on.element(it, on.address(it));
     let members: String = ABC.iter().map(member).collect();
     on.config(&format!(
-        "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
+        "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"prod\"\n  version = \"{ETCD}\"\n  \
          deletion_protection = false\n  on_destroy = \"purge\"\n  {more}\n  members = {{\n{members}  }}\n}}\n\
          resource \"ha_etcd_backup\" \"this\" {{\n  name = \"x\"\n  cluster = ha_etcd_cluster.this.access\n  \
          schedule = \"0 0 1 1 *\"\n  retention = {{ last = 5 }}\n  directory = \"/srv/etcd\"\n  \
@@ -188,7 +190,7 @@ fn restores_deleted_keys(on: &Local) {
     let text = fs::read_to_string(&manifest).unwrap();
     fs::write(
         &manifest_file,
-        text.replace(&format!("\"etcd_version\": \"{VERSION}\""), "\"etcd_version\": \"3.5.33\""),
+        text.replace(&format!("\"etcd_version\": \"{ETCD}\""), "\"etcd_version\": \"3.5.33\""),
     )
     .unwrap();
     on.apply_fails().prints("was taken with etcd 3.5.33");

@@ -5,9 +5,12 @@ use std::fs;
 use harness::local_etcd::Local;
 
 use super::repairs::end;
-use crate::support::engines::for_each_engine_with_etcd;
+use crate::engines::for_each_engine;
 
-for_each_engine_with_etcd![shows_steps_of_saved_repair];
+for_each_engine! {
+    with Local::new;
+    shows_steps_of_saved_repair: terraform in ci, tofu in soak;
+}
 
 fn shows_steps_of_saved_repair(on: &Local) {
     on.spec(&["a", "b", "c"], "deletion_protection = false\n  on_destroy = \"purge\"");

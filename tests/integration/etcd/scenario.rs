@@ -4,9 +4,12 @@ use std::fs;
 
 use harness::local_etcd::Local;
 
-use crate::support::engines::for_each_engine_with_etcd;
+use crate::engines::for_each_engine;
 
-for_each_engine_with_etcd![logs_each_step_with_hosts_and_time];
+for_each_engine! {
+    with Local::new;
+    logs_each_step_with_hosts_and_time: terraform in ci, tofu in soak;
+}
 
 fn logs_each_step_with_hosts_and_time(on: &Local) {
     on.spec(&["a"], "deletion_protection = false\n  on_destroy = \"purge\"");

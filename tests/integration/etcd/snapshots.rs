@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use formats::backup::Proof;
 use formats::backup::pages::{Facts, Source, check};
 use harness::local_etcd::Local;
+use harness::versions::ETCD;
 use serde_json::Value;
 
 const DIGEST: usize = 32;
@@ -51,7 +52,7 @@ pub(crate) fn holds_one(on: &Local, node: &str) {
     let files: Vec<_> = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path()).collect();
     let [file] = files.as_slice() else { panic!("{files:?}") };
     let name = file.file_name().unwrap().to_str().unwrap();
-    assert!(name.starts_with("prod-3.7.4-revision-"), "{name}");
+    assert!(name.starts_with(&format!("prod-{ETCD}-revision-")), "{name}");
     assert_eq!(file.extension().unwrap(), "db");
     let found = fs::metadata(file).unwrap();
     assert_eq!((found.permissions().mode() & 0o7777, found.len() % 512), (0o600, 32));

@@ -6,9 +6,12 @@ use harness::engine::Engine;
 use harness::local_etcd::Local;
 use harness::small_disk::SmallDisk;
 
-use crate::support::engines::for_each_engine_with_etcd;
+use crate::engines::for_each_engine;
 
-for_each_engine_with_etcd![accepts_writes_after_quota_is_raised];
+for_each_engine! {
+    with Local::new;
+    accepts_writes_after_quota_is_raised: terraform in ci, tofu in soak;
+}
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 
@@ -69,27 +72,33 @@ fn accepts_writes_after_quota_is_raised(on: &Local) {
     on.destroy();
 }
 
-#[test]
-fn refuses_to_defragment_on_full_disk() {
-    let Some(on) = Local::new(Engine::Terraform) else { return };
-    // 512 MiB is enough for the preflight check.
-    let Some(disk) = SmallDisk::mount(on.root("a").join("var/lib/etcd"), 512) else { return };
-    on.spec(&["a"], &quota(4));
-    on.apply();
-    fill(&on);
-    let other = disk.fill("other");
-    on.apply_fails()
-        .prints("a must be defragmented to clear the NOSPACE alarm")
-        .prints("/var/lib/etcd/prod has no room for a copy of its live data")
-        .prints("are missing. Free that space or enlarge the disk, or raise `quota_backend_bytes`");
-    let log = on.service_log("a", "etcd-prod").unwrap();
-    assert!(!log.contains("starting defragment"), "{log}");
+mod ci {
+    use super::*;
 
-    // The apply itself frees the space that an earlier defragmentation has left occupied.
-    let copy = other.with_file_name("prod/member/snap/db.tmp.123");
-    fs::rename(other, &copy).unwrap();
-    on.apply_until_clean();
-    assert!(!copy.exists());
-    on.etcdctl("a", &["put", "fruit", "apple"]);
-    on.destroy();
+    #[test]
+    fn refuses_to_defragment_on_full_disk() {
+        let Some(on) = Local::new(Engine::Terraform) else { return };
+        // 512 MiB is enough for the preflight check.
+        let Some(disk) = SmallDisk::mount(on.root("a").join("var/lib/etcd"), 512) else { return };
+        on.spec(&["a"], &quota(4));
+        on.apply();
+        fill(&on);
+        let other = disk.fill("other");
+        on.apply_fails()
+            .prints("a must be defragmented to clear the NOSPACE alarm")
+            .prints("/var/lib/etcd/prod has no room for a copy of its live data")
+            .prints(
+                "are missing. Free that space or enlarge the disk, or raise `quota_backend_bytes`",
+            );
+        let log = on.service_log("a", "etcd-prod").unwrap();
+        assert!(!log.contains("starting defragment"), "{log}");
+
+        // The apply itself frees the space that an earlier defragmentation has left occupied.
+        let copy = other.with_file_name("prod/member/snap/db.tmp.123");
+        fs::rename(other, &copy).unwrap();
+        on.apply_until_clean();
+        assert!(!copy.exists());
+        on.etcdctl("a", &["put", "fruit", "apple"]);
+        on.destroy();
+    }
 }

@@ -3,17 +3,20 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use harness::gateway::{ACCESS, files};
 use harness::local_etcd::Local;
 use rustix::process::Pid;
 use serde_json::Value;
 
+use crate::engines::for_each_engine;
 use crate::etcd::backups::ABC;
-use crate::etcd::gateway::{ACCESS, files};
 use crate::etcd::restores::{get, restore, wipe};
 use crate::etcd::stores::{Backed, YEARLY};
-use crate::support::engines::for_each_engine_with_etcd;
 
-for_each_engine_with_etcd![; once restores_from_store,];
+for_each_engine! {
+    with Local::new;
+    restores_from_store: terraform in ci;
+}
 
 const STORE: &str = "store = \"s\"";
 /// The directory for downloaded snapshots that are not verified yet.

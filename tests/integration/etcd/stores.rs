@@ -8,22 +8,25 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use agent_api::FetchBackupRequest;
+use harness::agent_client::Agent;
 use harness::engine::Engine;
-use harness::local_etcd::{Local, VERSION};
+use harness::gateway::{ACCESS, Gateway, SECRET, files};
+use harness::local_etcd::Local;
 use harness::run::Run;
+use harness::versions::ETCD;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::Builder;
 
+use crate::engines::for_each_engine;
 use crate::etcd::backups::{ABC, is_backup, wait_for};
-use crate::etcd::gateway::{ACCESS, Gateway, SECRET, files};
-use crate::support::agent_client::Agent;
-use crate::support::engines::for_each_engine_with_etcd;
 
-for_each_engine_with_etcd![
-    uploads_snapshots;
-    once keeps_snapshots_until_store_returns, uploads_each_slot_once,
-];
+for_each_engine! {
+    with Local::new;
+    uploads_snapshots: terraform in ci, tofu in soak;
+    keeps_snapshots_until_store_returns: terraform in soak;
+    uploads_each_slot_once: terraform in soak;
+}
 
 /// A schedule with which only applies take snapshots.
 pub(crate) const YEARLY: &str = "0 0 1 1 *";
@@ -61,7 +64,7 @@ impl<'a> Backed<'a> {
         let member = |it: &&str| self.on.element(it, self.on.address(it));
         let members: String = ABC.iter().map(member).collect();
         self.on.config(&format!(
-            "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
+            "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"prod\"\n  version = \"{ETCD}\"\n  \
              deletion_protection = false\n  on_destroy = \"purge\"\n  {cluster}\n  members = {{\n{members}  }}\n}}\n\
              resource \"ha_etcd_backup\" \"this\" {{\n  name = \"x\"\n  cluster = ha_etcd_cluster.this.access\n  \
              schedule = \"{schedule}\"\n  store = \"s\"\n  {more}\n}}\n\
@@ -391,24 +394,30 @@ fn peak(pid: i32) -> u64 {
     line.trim().trim_end_matches(" kB").parse().unwrap()
 }
 
-#[test]
-#[ignore = "a database of some hundred MiB takes minutes; `make soak` runs it"]
-fn uploads_large_snapshot_in_little_memory() {
-    let Some(on) = Local::new(Engine::Terraform) else { return };
-    let Some(backed) = Backed::new(&on) else { return };
-    // Schedule no snapshot until the database is filled.
-    backed.spec(YEARLY, "retention = { last = 3 }");
-    backed.apply();
-    backed.fill(LARGE_DATABASE_MIB);
-    backed.spec("* * * * *", "retention = { last = 3 }");
-    backed.apply();
-    let slot = || backed.stored().into_iter().find(|snapshot| snapshot.0["slot"].is_i64());
-    let (manifest, _) = wait_for("a slot in the store", slot);
-    assert!(u64::from(LARGE_DATABASE_MIB) << 20 < manifest["size"].as_u64().unwrap(), "{manifest}");
-    let member = manifest["member"].as_str().unwrap();
-    let all = on.processes(member, "ha-agent").into_iter().map(|it| it.as_raw_nonzero().get());
-    let peaks: Vec<_> = all.filter(|it| is_backup(*it)).map(peak).collect();
-    let most = peaks.iter().max().unwrap();
-    eprintln!("a snapshot of {} bytes, and {most} KiB of memory at most", manifest["size"]);
-    assert!(*most <= MAX_MEMORY_KIB, "{peaks:?}");
+mod soak {
+    use super::*;
+
+    #[test]
+    fn uploads_large_snapshot_in_little_memory() {
+        let Some(on) = Local::new(Engine::Terraform) else { return };
+        let Some(backed) = Backed::new(&on) else { return };
+        // Schedule no snapshot until the database is filled.
+        backed.spec(YEARLY, "retention = { last = 3 }");
+        backed.apply();
+        backed.fill(LARGE_DATABASE_MIB);
+        backed.spec("* * * * *", "retention = { last = 3 }");
+        backed.apply();
+        let slot = || backed.stored().into_iter().find(|snapshot| snapshot.0["slot"].is_i64());
+        let (manifest, _) = wait_for("a slot in the store", slot);
+        assert!(
+            u64::from(LARGE_DATABASE_MIB) << 20 < manifest["size"].as_u64().unwrap(),
+            "{manifest}"
+        );
+        let member = manifest["member"].as_str().unwrap();
+        let all = on.processes(member, "ha-agent").into_iter().map(|it| it.as_raw_nonzero().get());
+        let peaks: Vec<_> = all.filter(|it| is_backup(*it)).map(peak).collect();
+        let most = peaks.iter().max().unwrap();
+        eprintln!("a snapshot of {} bytes, and {most} KiB of memory at most", manifest["size"]);
+        assert!(*most <= MAX_MEMORY_KIB, "{peaks:?}");
+    }
 }

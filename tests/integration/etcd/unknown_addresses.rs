@@ -2,6 +2,7 @@
 
 use harness::directory::Directory;
 use harness::engine::Engine;
+use harness::versions::fill;
 
 const CONFIG: &str = r#"
 terraform {
@@ -21,7 +22,7 @@ resource "terraform_data" "vm" {
 
 resource "ha_etcd_cluster" "this" {
   name    = "u"
-  version = "3.7.4"
+  version = "@ETCD@"
   members = { for key, vm in terraform_data.vm : key => { host = { address = vm.output } } }
 }
 
@@ -34,11 +35,15 @@ resource "ha_etcd_backup" "this" {
 }
 "#;
 
-#[test]
-fn plans_backup_of_machines_from_same_apply() {
-    for engine in [Engine::Terraform, Engine::Tofu] {
-        let at = Directory::with_ha(engine);
-        at.config(CONFIG);
-        at.plan().prints("5 to add");
+mod ci {
+    use super::*;
+
+    #[test]
+    fn plans_backup_of_machines_from_same_apply() {
+        for engine in [Engine::Terraform, Engine::Tofu] {
+            let at = Directory::with_ha(engine);
+            at.config(&fill(CONFIG));
+            at.plan().prints("5 to add");
+        }
     }
 }

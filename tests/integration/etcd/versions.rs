@@ -4,17 +4,20 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use harness::local_etcd::{Local, VERSION};
+use harness::local_etcd::Local;
 use harness::processes::until;
 use harness::relabeled::{mislabel, relabel};
+use harness::versions::{ETCD, later_patch};
 use rustix::process::{Signal, kill_process};
 
+use crate::engines::for_each_engine;
 use crate::etcd::mirror::{provider, provider_that, serve, urls};
-use crate::support::engines::for_each_engine_with_etcd;
 
-for_each_engine_with_etcd![refuses_and_repairs_mislabeled_etcd];
+for_each_engine! {
+    with Local::new;
+    refuses_and_repairs_mislabeled_etcd: terraform in soak, tofu in soak;
+}
 
-const LATER: &str = "3.7.9";
 const BINARIES: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 
 /// Puts an archive of this version into a directory, with binaries that report `printed`.
@@ -23,7 +26,7 @@ fn pack(on: &Local, into: &Path, version: &str, printed: &str) {
     let name = format!("etcd-v{version}-linux-{arch}");
     fs::create_dir_all(into.join(&name)).unwrap();
     for binary in BINARIES {
-        relabel(&on.programs.join(binary), &into.join(&name).join(binary), VERSION, printed);
+        relabel(&on.programs.join(binary), &into.join(&name).join(binary), ETCD, printed);
     }
     // Use the fastest compression: the archive has about 100 MB and is read only once.
     let tar = format!("tar -I 'gzip -1' -cf {name}.tar.gz {name}");
@@ -33,48 +36,49 @@ fn pack(on: &Local, into: &Path, version: &str, printed: &str) {
 }
 
 fn refuses_and_repairs_mislabeled_etcd(on: &Local) {
+    let later = &later_patch(ETCD);
     let releases = on.path("releases");
-    pack(on, &releases, VERSION, VERSION);
-    pack(on, &releases, LATER, VERSION);
+    pack(on, &releases, ETCD, ETCD);
+    pack(on, &releases, later, ETCD);
     let directory = format!("directory = \"{}\"", releases.display());
     provider(on, &directory);
     let spec = |version: &str| {
         on.spec(&["a"], "deletion_protection = false\n  on_destroy = \"purge\"");
         let text = fs::read_to_string(on.path("main.tf")).unwrap();
-        on.config(&text.replace(VERSION, version));
+        on.config(&text.replace(ETCD, version));
     };
-    spec(VERSION);
+    spec(ETCD);
     on.apply_until_clean();
 
     // The mismatch is detected for every source of the archive.
     let before = on.processes("a", "etcd");
-    spec(LATER);
+    spec(later);
     let (port, _) = serve(&releases);
     let mirror = urls(&format!("127.0.0.1:{port}"), "whole");
     for (fetch, artifacts) in [("host", &mirror), ("provider", &mirror), ("host", &directory)] {
         provider_that(on, fetch, artifacts);
         on.apply_fails()
-            .prints(&format!("etcd is version {VERSION}, not {LATER}"))
-            .prints(&format!("set `version` to {VERSION}"));
+            .prints(&format!("etcd is version {ETCD}, not {later}"))
+            .prints(&format!("set `version` to {ETCD}"));
         assert_eq!(on.processes("a", "etcd"), before, "it was restarted");
-        assert_eq!(on.attributes()["version"], VERSION);
+        assert_eq!(on.attributes()["version"], ETCD);
     }
 
-    pack(on, &releases, LATER, LATER);
+    pack(on, &releases, later, later);
     on.apply_until_clean();
-    runs(on, LATER);
+    runs(on, later);
 
     // Simulate an earlier provider version, which installed binaries without checking their version.
-    let installed = on.root("a").join("usr/local/lib/ha/etcd").join(LATER);
+    let installed = on.root("a").join("usr/local/lib/ha/etcd").join(later);
     mislabel(&installed, &on.programs, &BINARIES);
     for pid in on.processes("a", "etcd") {
         kill_process(pid, Signal::KILL).unwrap();
     }
     until("the earlier version runs", || on.serves("a").then_some(()));
-    runs(on, VERSION);
-    on.plan().prints(&format!("a: etcd-prod.service runs etcd {VERSION} instead of {LATER}"));
+    runs(on, ETCD);
+    on.plan().prints(&format!("a: etcd-prod.service runs etcd {ETCD} instead of {later}"));
     on.apply_until_clean();
-    runs(on, LATER);
+    runs(on, later);
     on.destroy();
 }
 

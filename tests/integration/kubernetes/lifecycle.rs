@@ -69,55 +69,61 @@ fn authorizer(at: SocketAddr) -> Authorizer {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn creates_changes_and_destroys_three_nodes() {
-    let Some(mut at) = Local::new(&["a", "b", "c"]).await else { return };
-    // No request may wait for a webhook that is down.
-    let useless = useless_server();
-    at.spec.audit.as_mut().unwrap().webhook = Some(kubeconfig(useless));
-    at.spec.authorizers = vec![authorizer(useless)];
-    let baseline = Some("baseline".to_owned());
-    at.spec.admission.pod_security =
-        Some(PodSecurity { enforce: baseline, ..PodSecurity::default() });
-    let done = at.converge(false).await;
-    Local::steps(&done);
-    at.is_ready().await;
-    assert_eq!(at.drift().await, Vec::<String>::new());
-    assert_eq!(at.converge(false).await.steps.len(), 0, "a second run performs steps");
-    let count = |program: &str| at.processes().iter().filter(|it| it.1 == program).count();
-    let programs = Component::ALL.iter().map(|it| count(it.program())).collect::<Vec<_>>();
-    assert_eq!(programs, [3, 3, 3]);
+mod soak {
+    use super::*;
 
-    // Only the affected component restarts.
-    let before: Vec<_> = at.processes().into_iter().filter(|it| it.1 != "kube-scheduler").collect();
-    at.spec.scheduler.arguments =
-        Arguments::new(Component::Scheduler, vec!["--v=1".to_owned()]).unwrap();
-    let done = at.converge(false).await;
-    Local::steps(&done);
-    let after: Vec<_> = at.processes().into_iter().filter(|it| it.1 != "kube-scheduler").collect();
-    assert_eq!(before, after);
+    #[tokio::test(flavor = "multi_thread")]
+    async fn creates_changes_and_destroys_three_nodes() {
+        let Some(mut at) = Local::new(&["a", "b", "c"]).await else { return };
+        // No request may wait for a webhook that is down.
+        let useless = useless_server();
+        at.spec.audit.as_mut().unwrap().webhook = Some(kubeconfig(useless));
+        at.spec.authorizers = vec![authorizer(useless)];
+        let baseline = Some("baseline".to_owned());
+        at.spec.admission.pod_security =
+            Some(PodSecurity { enforce: baseline, ..PodSecurity::default() });
+        let done = at.converge(false).await;
+        Local::steps(&done);
+        at.is_ready().await;
+        assert_eq!(at.drift().await, Vec::<String>::new());
+        assert_eq!(at.converge(false).await.steps.len(), 0, "a second run performs steps");
+        let count = |program: &str| at.processes().iter().filter(|it| it.1 == program).count();
+        let programs = Component::ALL.iter().map(|it| count(it.program())).collect::<Vec<_>>();
+        assert_eq!(programs, [3, 3, 3]);
 
-    // Adding an issuer restarts nothing. While the issuer is down, client certificates still work, both on API servers that reload the
-    // file and on the new node, which starts with it.
-    let before = at.processes();
-    at.spec.jwt = vec![issuer(useless)];
-    let done = at.converge(false).await;
-    assert_eq!(Local::steps(&done)[0], "update the control plane's files on a, b, c");
-    assert_eq!(at.processes(), before);
-    assert_eq!(at.drift().await, Vec::<String>::new());
-    at.is_ready().await;
+        // Only the affected component restarts.
+        let before: Vec<_> =
+            at.processes().into_iter().filter(|it| it.1 != "kube-scheduler").collect();
+        at.spec.scheduler.arguments =
+            Arguments::new(Component::Scheduler, vec!["--v=1".to_owned()]).unwrap();
+        let done = at.converge(false).await;
+        Local::steps(&done);
+        let after: Vec<_> =
+            at.processes().into_iter().filter(|it| it.1 != "kube-scheduler").collect();
+        assert_eq!(before, after);
 
-    at.spec_nodes(&["a", "b", "c", "d"]);
-    let done = at.converge(false).await;
-    Local::steps(&done);
-    at.is_ready().await;
-    at.spec_nodes(&["b", "c", "d"]);
-    let done = at.converge(false).await;
-    Local::steps(&done);
-    at.is_ready().await;
-    assert!(!at.processes().iter().any(|it| it.0 == "a"));
+        // Adding an issuer restarts nothing. While the issuer is down, client certificates still work, both on API servers that reload the
+        // file and on the new node, which starts with it.
+        let before = at.processes();
+        at.spec.jwt = vec![issuer(useless)];
+        let done = at.converge(false).await;
+        assert_eq!(Local::steps(&done)[0], "update the control plane's files on a, b, c");
+        assert_eq!(at.processes(), before);
+        assert_eq!(at.drift().await, Vec::<String>::new());
+        at.is_ready().await;
 
-    let done = at.converge(true).await;
-    Local::steps(&done);
-    assert!(at.processes().iter().all(|it| it.0 == "etcd"), "{:?}", at.processes());
+        at.spec_nodes(&["a", "b", "c", "d"]);
+        let done = at.converge(false).await;
+        Local::steps(&done);
+        at.is_ready().await;
+        at.spec_nodes(&["b", "c", "d"]);
+        let done = at.converge(false).await;
+        Local::steps(&done);
+        at.is_ready().await;
+        assert!(!at.processes().iter().any(|it| it.0 == "a"));
+
+        let done = at.converge(true).await;
+        Local::steps(&done);
+        assert!(at.processes().iter().all(|it| it.0 == "etcd"), "{:?}", at.processes());
+    }
 }

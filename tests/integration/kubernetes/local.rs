@@ -10,6 +10,7 @@ use clients::kubernetes::Credentials;
 use harness::agents::{agent, agents_made_of};
 use harness::binaries::binaries;
 use harness::processes::gogc;
+use harness::versions::{ETCD, KUBERNETES};
 use host::{Hosts, Target, Transport};
 use planner::Kind;
 use planner::artifacts::{Project, Source};
@@ -37,8 +38,6 @@ use terraform_provider_ha::engine::{
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) const VERSION: &str = "1.37.3";
-const ETCD: &str = "3.7.4";
 const NAMES: [&str; 6] = ["etcd", "a", "b", "c", "d", "front"];
 const ID: &str = "6f1d2a34-0000-4000-8000-000000000001";
 
@@ -59,10 +58,10 @@ pub(crate) struct Local {
 impl Local {
     /// Creates the environment and starts etcd. Returns `None` and prints a notice if the binaries are missing.
     pub(crate) async fn new(nodes: &[&str]) -> Option<Self> {
-        Self::with_version(VERSION, nodes).await
+        Self::with_version(KUBERNETES.as_str(), nodes).await
     }
 
-    /// Creates the environment for another Kubernetes version than [`VERSION`].
+    /// Creates the environment for another Kubernetes version than [`KUBERNETES`].
     pub(crate) async fn with_version(version: &str, nodes: &[&str]) -> Option<Self> {
         let (programs, etcd_programs) = (binaries("kubernetes", version)?, binaries("etcd", ETCD)?);
         let agents = Some(agents_made_of(agent()));
@@ -434,7 +433,7 @@ fn spec() -> Spec {
     Spec {
         emulated: None,
         name: "prod".parse().unwrap(),
-        version: VERSION.parse().unwrap(),
+        version: KUBERNETES.as_str().parse().unwrap(),
         endpoint: "api.example.test:6443".parse().unwrap(),
         etcd: Etcd { endpoints: Vec::new(), generation: 0 },
         route: planner::control_plane::Route::Direct,

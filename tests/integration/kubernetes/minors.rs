@@ -66,32 +66,34 @@ fn pins_every_known_minor() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "another Kubernetes is built for it, which takes minutes; `make soak` runs it"]
-async fn starts_newest_minor() {
-    let version = pinned(MINORS.last().unwrap().number);
-    let Some(mut at) = Local::with_version(&version, &["a"]).await else { return };
-    Local::steps(&at.converge(false).await);
-    assert_healthy(&at, &version).await;
-    // These settings render other flags than the defaults do.
-    at.spec.anonymous_paths.clear();
-    at.spec.tls_min_version = TlsVersion::V13;
-    at.spec.audit = None;
-    at.spec.admission.disabled.insert("EventRateLimit".parse().unwrap());
-    Local::steps(&at.converge(false).await);
-    assert_healthy(&at, &version).await;
-}
+mod soak {
+    use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "every Kubernetes is built for it, which takes minutes; `make soak` runs it"]
-async fn upgrades_through_every_minor() {
-    let versions: Vec<_> = MINORS.iter().map(|it| pinned(it.number)).collect();
-    let Some(mut at) = Local::with_version(&versions[0], &["a"]).await else { return };
-    for version in &versions {
-        let Some(programs) = binaries("kubernetes", version) else { return };
-        assert_options_known(&programs, version);
-        (at.programs, at.spec.version) = (programs, version.parse().unwrap());
+    #[tokio::test(flavor = "multi_thread")]
+    async fn starts_newest_minor() {
+        let version = pinned(MINORS.last().unwrap().number);
+        let Some(mut at) = Local::with_version(&version, &["a"]).await else { return };
         Local::steps(&at.converge(false).await);
-        assert_healthy(&at, version).await;
+        assert_healthy(&at, &version).await;
+        // These settings render other flags than the defaults do.
+        at.spec.anonymous_paths.clear();
+        at.spec.tls_min_version = TlsVersion::V13;
+        at.spec.audit = None;
+        at.spec.admission.disabled.insert("EventRateLimit".parse().unwrap());
+        Local::steps(&at.converge(false).await);
+        assert_healthy(&at, &version).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn upgrades_through_every_minor() {
+        let versions: Vec<_> = MINORS.iter().map(|it| pinned(it.number)).collect();
+        let Some(mut at) = Local::with_version(&versions[0], &["a"]).await else { return };
+        for version in &versions {
+            let Some(programs) = binaries("kubernetes", version) else { return };
+            assert_options_known(&programs, version);
+            (at.programs, at.spec.version) = (programs, version.parse().unwrap());
+            Local::steps(&at.converge(false).await);
+            assert_healthy(&at, version).await;
+        }
     }
 }

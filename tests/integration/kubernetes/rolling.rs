@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use clients::kubernetes::Api;
 use harness::binaries::binaries;
-use harness::lab::control_plane::PREVIOUS;
+use harness::versions::{KUBERNETES, KUBERNETES_PREVIOUS_MINOR};
 use planner::control_plane::{Arguments, Component};
 use rcgen::{CertificateParams, Issuer, KeyPair};
 use time::OffsetDateTime;
@@ -14,7 +14,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::kubernetes::load::Load;
 use crate::kubernetes::local::Local;
-use crate::kubernetes::local::VERSION;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 /// An address that no node has.
@@ -32,40 +31,6 @@ async fn served(version: &str) -> Option<Local> {
     Some(at)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn serves_during_change_of_arguments_and_certificates() {
-    let Some(mut at) = Box::pin(served(VERSION)).await else { return };
-    let load = Load::begin(&at).await;
-    at.spec.api_server.arguments =
-        Arguments::new(Component::ApiServer, vec!["--v=1".to_owned()]).unwrap();
-    let done = at.converge(false).await;
-    load.end().await.is_flawless(500);
-    assert_eq!(restarts(&Local::steps(&done)), 3);
-
-    let before = at.processes();
-    let load = Load::begin(&at).await;
-    at.extra_sans = vec![OTHER.to_owned()];
-    let done = at.converge(false).await;
-    assert_eq!(restarts(&Local::steps(&done)), 0);
-    until_certificates_cover(&at, OTHER).await;
-    load.await_answers(50).await;
-    load.end().await.is_flawless(50);
-    assert_eq!(at.processes(), before, "nothing restarts");
-    assert_eq!(at.drift().await, Vec::<String>::new());
-
-    // Even expired serving certificates are replaced without a restart.
-    for node in NODES {
-        expire(&at, node);
-    }
-    let drift = at.drift().await;
-    assert!(drift.len() == 3 && drift.iter().all(|it| it.contains("expired")), "{drift:?}");
-    let done = at.converge(false).await;
-    assert_eq!(restarts(&Local::steps(&done)), 0);
-    at.is_ready().await;
-    assert_eq!(at.processes(), before, "nothing restarts");
-    assert_eq!(at.drift().await, Vec::<String>::new());
-}
-
 /// Replaces the serving certificate of an API server with an expired one for the same key.
 fn expire(at: &Local, node: &str) {
     let pki = at.root(node).join("etc/kubernetes-prod/pki");
@@ -80,35 +45,71 @@ fn expire(at: &Local, node: &str) {
     fs::write(pki.join("apiserver.crt"), signed.pem()).unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "another Kubernetes is built for it, which takes minutes; `make soak` runs it"]
-async fn serves_during_minor_upgrade() {
-    let Some(later) = binaries("kubernetes", VERSION) else { return };
-    let Some(mut at) = Box::pin(served(PREVIOUS)).await else { return };
-    let load = Load::begin(&at).await;
-    (at.programs, at.spec.version) = (later, VERSION.parse().unwrap());
-    let done = at.converge(false).await;
-    load.end().await.is_flawless(500);
-    // Each node has one restart step for its API server, and one for its controller manager and scheduler.
-    assert_eq!(restarts(&Local::steps(&done)), 6);
-    let report = at.is_ready().await;
-    let versions: Vec<_> = report.nodes.values().map(|it| it.version.clone()).collect();
-    assert_eq!(versions, vec![Some(VERSION.to_owned()); 3]);
-    assert_eq!(at.drift().await, Vec::<String>::new());
-    assert_eq!(at.converge(false).await.steps.len(), 0, "a second run performs steps");
-}
+mod soak {
+    use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "each API server restarts three times; `make soak` runs it"]
-async fn serves_during_rotation_of_keys() {
-    let Some(mut at) = Box::pin(served(VERSION)).await else { return };
-    let load = Load::begin(&at).await;
-    (at.spec.rotations.encryption_key, at.spec.rotations.service_account_key) = (2, 2);
-    let done = at.converge(false).await;
-    load.end().await.is_flawless(500);
-    // The API servers restart in three phases, and the controller managers in two.
-    assert_eq!(restarts(&Local::steps(&done)), 15);
-    assert_eq!(at.drift().await, Vec::<String>::new());
+    #[tokio::test(flavor = "multi_thread")]
+    async fn serves_during_change_of_arguments_and_certificates() {
+        let Some(mut at) = Box::pin(served(KUBERNETES.as_str())).await else { return };
+        let load = Load::begin(&at).await;
+        at.spec.api_server.arguments =
+            Arguments::new(Component::ApiServer, vec!["--v=1".to_owned()]).unwrap();
+        let done = at.converge(false).await;
+        load.end().await.is_flawless(500);
+        assert_eq!(restarts(&Local::steps(&done)), 3);
+
+        let before = at.processes();
+        let load = Load::begin(&at).await;
+        at.extra_sans = vec![OTHER.to_owned()];
+        let done = at.converge(false).await;
+        assert_eq!(restarts(&Local::steps(&done)), 0);
+        until_certificates_cover(&at, OTHER).await;
+        load.await_answers(50).await;
+        load.end().await.is_flawless(50);
+        assert_eq!(at.processes(), before, "nothing restarts");
+        assert_eq!(at.drift().await, Vec::<String>::new());
+
+        // Even expired serving certificates are replaced without a restart.
+        for node in NODES {
+            expire(&at, node);
+        }
+        let drift = at.drift().await;
+        assert!(drift.len() == 3 && drift.iter().all(|it| it.contains("expired")), "{drift:?}");
+        let done = at.converge(false).await;
+        assert_eq!(restarts(&Local::steps(&done)), 0);
+        at.is_ready().await;
+        assert_eq!(at.processes(), before, "nothing restarts");
+        assert_eq!(at.drift().await, Vec::<String>::new());
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn serves_during_minor_upgrade() {
+        let Some(later) = binaries("kubernetes", KUBERNETES.as_str()) else { return };
+        let Some(mut at) = Box::pin(served(KUBERNETES_PREVIOUS_MINOR)).await else { return };
+        let load = Load::begin(&at).await;
+        (at.programs, at.spec.version) = (later, KUBERNETES.as_str().parse().unwrap());
+        let done = at.converge(false).await;
+        load.end().await.is_flawless(500);
+        // Each node has one restart step for its API server, and one for its controller manager and scheduler.
+        assert_eq!(restarts(&Local::steps(&done)), 6);
+        let report = at.is_ready().await;
+        let versions: Vec<_> = report.nodes.values().map(|it| it.version.clone()).collect();
+        assert_eq!(versions, vec![Some(KUBERNETES.to_string()); 3]);
+        assert_eq!(at.drift().await, Vec::<String>::new());
+        assert_eq!(at.converge(false).await.steps.len(), 0, "a second run performs steps");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn serves_during_rotation_of_keys() {
+        let Some(mut at) = Box::pin(served(KUBERNETES.as_str())).await else { return };
+        let load = Load::begin(&at).await;
+        (at.spec.rotations.encryption_key, at.spec.rotations.service_account_key) = (2, 2);
+        let done = at.converge(false).await;
+        load.end().await.is_flawless(500);
+        // The API servers restart in three phases, and the controller managers in two.
+        assert_eq!(restarts(&Local::steps(&done)), 15);
+        assert_eq!(at.drift().await, Vec::<String>::new());
+    }
 }
 
 fn restarts(steps: &[String]) -> usize {

@@ -5,14 +5,16 @@ use std::net::{SocketAddr, TcpListener};
 
 use harness::backend::{ask, wait_until};
 
-use crate::load_balancer::workspace::{PORT, Spec, Workspace, for_each_engine_with_haproxy};
+use crate::engines::for_each_engine;
+use crate::load_balancer::workspace::{PORT, Spec, Workspace};
 
-for_each_engine_with_haproxy![
-    names_attribute_of_each_refusal,
-    rolls_back_failed_node,
-    keeps_foreign_files,
-    works_without_ready_backends,
-];
+for_each_engine! {
+    with Workspace::new;
+    names_attribute_of_each_refusal: terraform in ci, tofu in soak;
+    rolls_back_failed_node: terraform in ci, tofu in soak;
+    keeps_foreign_files: terraform in ci, tofu in soak;
+    works_without_ready_backends: terraform in ci, tofu in soak;
+}
 
 fn names_attribute_of_each_refusal(on: &Workspace) {
     let both = ["lb1", "lb2"];

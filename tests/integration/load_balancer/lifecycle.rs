@@ -5,14 +5,16 @@ use std::fs;
 use harness::backend::{Client, ask, wait_until};
 use rustix::process::{Signal, kill_process};
 
-use crate::load_balancer::workspace::{Workspace, for_each_engine_with_haproxy};
+use crate::engines::for_each_engine;
+use crate::load_balancer::workspace::Workspace;
 
-for_each_engine_with_haproxy![
-    creates_changes_repairs_and_destroys,
-    adds_and_removes_nodes,
-    imports_after_lost_state,
-    reads_status_without_failing,
-];
+for_each_engine! {
+    with Workspace::new;
+    creates_changes_repairs_and_destroys: terraform in test, tofu in soak;
+    adds_and_removes_nodes: terraform in ci, tofu in soak;
+    imports_after_lost_state: terraform in ci, tofu in soak;
+    reads_status_without_failing: terraform in ci, tofu in soak;
+}
 
 pub(super) fn serves(on: &Workspace, node: &str, names: &[&str]) {
     let front = on.front(node);

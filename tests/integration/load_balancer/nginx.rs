@@ -13,43 +13,47 @@ use crate::load_balancer::workspace::Workspace;
 const BOTH: [&str; 2] = ["lb1", "lb2"];
 const NGINX: &str = "engine = \"nginx\"";
 
-#[test]
-fn replaces_haproxy_and_checks_backends() {
-    let Some(on) = Workspace::with_nginx(Engine::Tofu) else { return };
-    on.spec(&BOTH, &["cp1", "cp2"], "");
-    on.apply_until_clean();
-    on.spec(&BOTH, &["cp1", "cp2"], NGINX);
-    let plan = on.plan().prints("replace HAProxy with Nginx on lb1");
-    plan.prints("replace HAProxy with Nginx on lb2");
-    on.apply_until_clean();
-    for node in BOTH {
-        serves(&on, node, &["cp1", "cp2"]);
-        assert_eq!(on.processes(node), [], "HAProxy");
-        assert!(!on.root(node).join("etc/balancer-api/haproxy.cfg").exists());
-    }
-    takes_failing_backends_out(&on);
+mod ci {
+    use super::*;
 
-    // A configuration change keeps the open connections.
-    let mut client = Client::connect(on.front("lb1"), &on.trust).unwrap();
-    let name = client.ask();
-    assert!(name.is_some());
-    on.spec(&BOTH, &["cp1", "cp2", "cp3"], NGINX);
-    on.apply_until_clean();
-    assert_eq!(client.ask(), name, "the connection was cut");
-    wait_until("the new backend is asked", || {
-        ask(on.front("lb1"), &on.trust).is_some_and(|it| it == "cp3")
-    });
+    #[test]
+    fn replaces_haproxy_and_checks_backends() {
+        let Some(on) = Workspace::with_nginx(Engine::Tofu) else { return };
+        on.spec(&BOTH, &["cp1", "cp2"], "");
+        on.apply_until_clean();
+        on.spec(&BOTH, &["cp1", "cp2"], NGINX);
+        let plan = on.plan().prints("replace HAProxy with Nginx on lb1");
+        plan.prints("replace HAProxy with Nginx on lb2");
+        on.apply_until_clean();
+        for node in BOTH {
+            serves(&on, node, &["cp1", "cp2"]);
+            assert_eq!(on.processes(node), [], "HAProxy");
+            assert!(!on.root(node).join("etc/balancer-api/haproxy.cfg").exists());
+        }
+        takes_failing_backends_out(&on);
 
-    // A killed Nginx leaves its socket file behind, and must restart nevertheless.
-    let running = on.root("lb1").join("run/haproxy-api/nginx.conf");
-    for (process, _) in processes_of(&running.display().to_string()) {
-        let _ = kill_process(process, Signal::KILL);
-    }
-    serves(&on, "lb1", &["cp1", "cp2", "cp3"]);
-    on.destroy();
-    for node in BOTH {
-        assert!(!on.root(node).join("etc/balancer-api").exists());
-        assert!(ask(on.front(node), &on.trust).is_none());
+        // A configuration change keeps the open connections.
+        let mut client = Client::connect(on.front("lb1"), &on.trust).unwrap();
+        let name = client.ask();
+        assert!(name.is_some());
+        on.spec(&BOTH, &["cp1", "cp2", "cp3"], NGINX);
+        on.apply_until_clean();
+        assert_eq!(client.ask(), name, "the connection was cut");
+        wait_until("the new backend is asked", || {
+            ask(on.front("lb1"), &on.trust).is_some_and(|it| it == "cp3")
+        });
+
+        // A killed Nginx leaves its socket file behind, and must restart nevertheless.
+        let running = on.root("lb1").join("run/haproxy-api/nginx.conf");
+        for (process, _) in processes_of(&running.display().to_string()) {
+            let _ = kill_process(process, Signal::KILL);
+        }
+        serves(&on, "lb1", &["cp1", "cp2", "cp3"]);
+        on.destroy();
+        for node in BOTH {
+            assert!(!on.root(node).join("etc/balancer-api").exists());
+            assert!(ask(on.front(node), &on.trust).is_none());
+        }
     }
 }
 

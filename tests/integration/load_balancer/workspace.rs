@@ -116,22 +116,3 @@ impl Deref for Workspace {
         &self.hosts
     }
 }
-
-/// Defines two tests for each function, one for each engine.
-macro_rules! for_each_engine_with_haproxy {
-    ($($test:ident),+ $(,)?) => {
-        mod terraform {
-            $(#[test] fn $test() {
-                let on = $crate::load_balancer::workspace::Workspace::new(harness::engine::Engine::Terraform);
-                if let Some(on) = on { super::$test(&on); }
-            })+
-        }
-        mod tofu {
-            $(#[test] fn $test() {
-                let on = $crate::load_balancer::workspace::Workspace::new(harness::engine::Engine::Tofu);
-                if let Some(on) = on { super::$test(&on); }
-            })+
-        }
-    };
-}
-pub(crate) use for_each_engine_with_haproxy;

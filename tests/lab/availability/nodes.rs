@@ -43,120 +43,133 @@ fn connections(on: &Stacked, host: usize, port: u16) -> BTreeSet<String> {
     table.lines().map(|it| it.split_whitespace().nth(2).unwrap().to_owned()).collect()
 }
 
-#[test]
-#[ignore = "needs a second build: run by `make soak`"]
-fn keeps_kubelets_and_pods_connected() {
-    let Some(mut on) = Stacked::with_nodes(Engine::Terraform, 5) else { return };
-    let released = format!(
-        "node_pool = {}\nnodes = {}",
-        pool(),
-        json!({ "w1": { "address": on.lab().address(4) } })
-    );
-    on.use_release(&Release::build("1ea2cf97"));
-    on.configure(&THREE, &[], &released);
-    on.at().apply();
-    on.install_pod_network();
-    on.until_kubectl(DNS_NODES, |it| it == "w1 w1");
-    let [direct, pod] = on.run_pod("w1", 4);
+mod soak {
+    use super::*;
 
-    let containers = |on: &Stacked| on.kubectl("get pods -A -o jsonpath={..containerID}").unwrap();
-    let before = (connections(&on, 4, 6443), containers(&on));
-    on.use_current();
-    on.configure(&THREE, &[], &released);
-    on.at().apply_until_clean().never_prints("drain w1");
-    assert!(1 < before.0.len() && before.0.is_subset(&connections(&on, 4, 6443)), "{before:?}");
-    assert_eq!(containers(&on), before.1);
-    status(on.at()).succeeds();
-
-    on.configure(
-        &THREE,
-        &[],
-        &format!("{released}\n{}\nservice_through_load_balancer = true", proxied_pool(&on)),
-    );
-    on.at().apply_until_clean().never_prints("drain w1");
-    on.until_kubectl(DNS_NODES, |it| ["w1 w2", "w2 w1"].contains(&it));
-    let [proxied, _] = on.run_pod("w2", PROXIED);
-    assert!(!connections(&on, PROXIED, 7445).is_empty());
-    on.lab().assert_confined(PROXIED, &["kube-api-proxy"]);
-
-    let (topology, readiness) = (on.topology(&THREE, &THREE), on.readiness());
-    let mut trial = Trial::with_places(&topology, &[direct, proxied, pod]);
-    for role in [Role::Host(servers_of_proxy(&on)[0]), Role::VirtualIp] {
-        for outcome in trial.inject(Fault::PowerLoss, role, FAULT) {
-            assert_carries_on(&outcome);
-            assert!(
-                outcome.inside.iter().all(|it| it.pauses.watches.max(it.last_failure) < FAILOVER),
-                "{outcome:?}"
-            );
-        }
-    }
-    assert_eq!(on.readiness(), readiness);
-    drop(trial);
-
-    on.lab().ssh(PROXIED, "systemctl stop kube-api-proxy");
-    status(on.at()).fails().prints("kube-api-proxy.service");
-    on.at().apply_until_clean().never_prints("drain w2");
-    on.lab().ssh(PROXIED, "systemctl is-active kube-api-proxy");
-}
-
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn replaces_api_servers_behind_webhook_and_proxy() {
-    let Some(on) = Stacked::with_nodes(Engine::Tofu, 4) else { return };
-    on.configure_ssh(r#"boot_wait = "10s""#);
-    let configure = |hosts: &[usize], servers: Value| {
-        let roles = format!(
-            "etcd_members = [\"h0\"]\ncontrol_plane_nodes = {servers}\ncontrol_plane_as_nodes = true"
+    #[test]
+    fn keeps_kubelets_and_pods_connected() {
+        let Some(mut on) = Stacked::with_nodes(Engine::Terraform, 5) else { return };
+        let released = format!(
+            "node_pool = {}\nnodes = {}",
+            pool(),
+            json!({ "w1": { "address": on.lab().address(4) } })
         );
+        on.use_release(&Release::build("1ea2cf97"));
+        on.configure(&THREE, &[], &released);
+        on.at().apply();
+        on.install_pod_network();
+        on.until_kubectl(DNS_NODES, |it| it == "w1 w1");
+        let [direct, pod] = on.run_pod("w1", 4);
+
+        let containers =
+            |on: &Stacked| on.kubectl("get pods -A -o jsonpath={..containerID}").unwrap();
+        let before = (connections(&on, 4, 6443), containers(&on));
+        on.use_current();
+        on.configure(&THREE, &[], &released);
+        on.at().apply_until_clean().never_prints("drain w1");
+        assert!(1 < before.0.len() && before.0.is_subset(&connections(&on, 4, 6443)), "{before:?}");
+        assert_eq!(containers(&on), before.1);
+        status(on.at()).succeeds();
+
         on.configure(
-            hosts,
+            &THREE,
             &[],
-            &format!("{roles}\nnode_pool = {}\n{}", pool(), proxied_pool(&on)),
+            &format!("{released}\n{}\nservice_through_load_balancer = true", proxied_pool(&on)),
         );
-    };
-    configure(&[0, 1], json!(["h0", "h1"]));
-    on.at().apply_until_clean();
-    // Without a pod network, no host reaches Services, and no API server is withheld.
-    status(on.at()).never_prints("no new clients");
-    on.install_pod_network();
-    webhook::install(&on.env.control_plane.on);
-    for host in [0, 1] {
-        until_webhook_answers(&on, host);
+        on.at().apply_until_clean().never_prints("drain w1");
+        on.until_kubectl(DNS_NODES, |it| ["w1 w2", "w2 w1"].contains(&it));
+        let [proxied, _] = on.run_pod("w2", PROXIED);
+        assert!(!connections(&on, PROXIED, 7445).is_empty());
+        on.lab().assert_confined(PROXIED, &["kube-api-proxy"]);
+
+        let (topology, readiness) = (on.topology(&THREE, &THREE), on.readiness());
+        let mut trial = Trial::with_places(&topology, &[direct, proxied, pod]);
+        for role in [Role::Host(servers_of_proxy(&on)[0]), Role::VirtualIp] {
+            for outcome in trial.inject(Fault::PowerLoss, role, FAULT) {
+                assert_carries_on(&outcome);
+                assert!(
+                    outcome
+                        .inside
+                        .iter()
+                        .all(|it| it.pauses.watches.max(it.last_failure) < FAILOVER),
+                    "{outcome:?}"
+                );
+            }
+        }
+        assert_eq!(on.readiness(), readiness);
+        drop(trial);
+
+        on.lab().ssh(PROXIED, "systemctl stop kube-api-proxy");
+        status(on.at()).fails().prints("kube-api-proxy.service");
+        on.at().apply_until_clean().never_prints("drain w2");
+        on.lab().ssh(PROXIED, "systemctl is-active kube-api-proxy");
     }
 
-    let processes = || on.lab().ssh(PROXIED, "systemctl show -p MainPID kubelet kube-api-proxy");
-    let before = processes();
-    configure(&[0, 2], json!(["h0", "h2"]));
-    calls_webhook_during(&on, || {
-        on.at().apply().never_prints("drain w2");
-        until_webhook_answers(&on, 2);
-    });
-    on.at().plan_is_empty();
-    assert_eq!((BTreeSet::from_iter(servers_of_proxy(&on)), processes()), ([0, 2].into(), before));
-    calls_webhook_during(&on, || {
-        on.lab().reboot(2);
-        until_webhook_answers(&on, 2);
-    });
-    until("no API server is withheld", || (!status(on.at()).has("no new clients")).then_some(()));
+    #[test]
+    fn replaces_api_servers_behind_webhook_and_proxy() {
+        let Some(on) = Stacked::with_nodes(Engine::Tofu, 4) else { return };
+        on.configure_ssh(r#"boot_wait = "10s""#);
+        let configure = |hosts: &[usize], servers: Value| {
+            let roles = format!(
+                "etcd_members = [\"h0\"]\ncontrol_plane_nodes = {servers}\ncontrol_plane_as_nodes = true"
+            );
+            on.configure(
+                hosts,
+                &[],
+                &format!("{roles}\nnode_pool = {}\n{}", pool(), proxied_pool(&on)),
+            );
+        };
+        configure(&[0, 1], json!(["h0", "h1"]));
+        on.at().apply_until_clean();
+        // Without a pod network, no host reaches Services, and no API server is withheld.
+        status(on.at()).never_prints("no new clients");
+        on.install_pod_network();
+        webhook::install(&on.env.control_plane.on);
+        for host in [0, 1] {
+            until_webhook_answers(&on, host);
+        }
 
-    // The node misses the replacement of every API server that it knows.
-    on.kubectl("delete validatingwebhookconfiguration webhook").unwrap();
-    on.lab().cut_power(PROXIED);
-    for servers in [json!(["h0", "h1"]), json!(["h1"])] {
-        configure(&[0, 1], servers);
-        on.at().apply().prints("w2");
+        let processes =
+            || on.lab().ssh(PROXIED, "systemctl show -p MainPID kubelet kube-api-proxy");
+        let before = processes();
+        configure(&[0, 2], json!(["h0", "h2"]));
+        calls_webhook_during(&on, || {
+            on.at().apply().never_prints("drain w2");
+            until_webhook_answers(&on, 2);
+        });
+        on.at().plan_is_empty();
+        assert_eq!(
+            (BTreeSet::from_iter(servers_of_proxy(&on)), processes()),
+            ([0, 2].into(), before)
+        );
+        calls_webhook_during(&on, || {
+            on.lab().reboot(2);
+            until_webhook_answers(&on, 2);
+        });
+        until("no API server is withheld", || {
+            (!status(on.at()).has("no new clients")).then_some(())
+        });
+
+        // The node misses the replacement of every API server that it knows.
+        on.kubectl("delete validatingwebhookconfiguration webhook").unwrap();
+        on.lab().cut_power(PROXIED);
+        for servers in [json!(["h0", "h1"]), json!(["h1"])] {
+            configure(&[0, 1], servers);
+            on.at().apply().prints("w2");
+        }
+        let renewed =
+            || on.kubectl("-n kube-node-lease get lease w2 -o jsonpath={.spec.renewTime}").unwrap();
+        let last = renewed();
+        on.lab().start(PROXIED);
+        until("the kubelet reaches the API", || (renewed() != last).then_some(()));
+        assert!(!servers_of_proxy(&on).contains(&1));
+        on.at().apply_until_clean().never_prints("drain w2");
+        assert_eq!(servers_of_proxy(&on), [1]);
+
+        on.at().destroy();
+        on.lab()
+            .ssh(PROXIED, "! systemctl cat kube-api-proxy && ! pgrep -f 'ha-agent api-prox[y]'");
     }
-    let renewed =
-        || on.kubectl("-n kube-node-lease get lease w2 -o jsonpath={.spec.renewTime}").unwrap();
-    let last = renewed();
-    on.lab().start(PROXIED);
-    until("the kubelet reaches the API", || (renewed() != last).then_some(()));
-    assert!(!servers_of_proxy(&on).contains(&1));
-    on.at().apply_until_clean().never_prints("drain w2");
-    assert_eq!(servers_of_proxy(&on), [1]);
-
-    on.at().destroy();
-    on.lab().ssh(PROXIED, "! systemctl cat kube-api-proxy && ! pgrep -f 'ha-agent api-prox[y]'");
 }
 
 /// Waits until the API server on a host reaches the webhook.

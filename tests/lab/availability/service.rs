@@ -22,53 +22,56 @@ fn leads_to(on: &Stacked, addresses: &[&str]) {
     }
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn keeps_endpoints_of_service_current() {
-    let Some(on) = Stacked::new(Engine::Tofu, 2) else { return };
-    let (lab, at) = (on.lab(), on.at());
-    let (servers, address) = ([lab.address(0), lab.address(1)], lab.virtual_ip());
-    let configure = |more: &str| {
-        on.configure(&[0, 1], &[], &format!("etcd_members = [\"h0\"]\n{BACKUP}\n{more}"));
-    };
-    configure("");
-    at.apply();
-    leads_to(&on, &servers);
+mod soak {
+    use super::*;
 
-    // The provider dies at the restart of the last API server that publishes its own address.
-    configure(ON);
-    let running = during(at, "on h1 with Kubernetes");
-    kill_provider(&running);
-    running.end();
-    on.until_kubectl("get endpointslice kubernetes", |it| {
-        it.contains(&address) || it.contains(servers[1])
-    });
-    at.apply_until_clean();
-    leads_to(&on, &[&address]);
-    on.kubectl("delete endpoints,endpointslice kubernetes").unwrap();
-    leads_to(&on, &[&address]);
+    #[test]
+    fn keeps_endpoints_of_service_current() {
+        let Some(on) = Stacked::new(Engine::Tofu, 2) else { return };
+        let (lab, at) = (on.lab(), on.at());
+        let (servers, address) = ([lab.address(0), lab.address(1)], lab.virtual_ip());
+        let configure = |more: &str| {
+            on.configure(&[0, 1], &[], &format!("etcd_members = [\"h0\"]\n{BACKUP}\n{more}"));
+        };
+        configure("");
+        at.apply();
+        leads_to(&on, &servers);
 
-    // The snapshot has the addresses of the API servers.
-    configure(&format!("{ON}\n{RESTORE}"));
-    at.apply_until_clean();
-    leads_to(&on, &[&address]);
+        // The provider dies at the restart of the last API server that publishes its own address.
+        configure(ON);
+        let running = during(at, "on h1 with Kubernetes");
+        kill_provider(&running);
+        running.end();
+        on.until_kubectl("get endpointslice kubernetes", |it| {
+            it.contains(&address) || it.contains(servers[1])
+        });
+        at.apply_until_clean();
+        leads_to(&on, &[&address]);
+        on.kubectl("delete endpoints,endpointslice kubernetes").unwrap();
+        leads_to(&on, &[&address]);
 
-    // An address that does not answer is withdrawn.
-    for host in [0, 1] {
-        lab.ssh(host, "systemctl stop keepalived-prod");
+        // The snapshot has the addresses of the API servers.
+        configure(&format!("{ON}\n{RESTORE}"));
+        at.apply_until_clean();
+        leads_to(&on, &[&address]);
+
+        // An address that does not answer is withdrawn.
+        for host in [0, 1] {
+            lab.ssh(host, "systemctl stop keepalived-prod");
+        }
+        let line = format!("--server=https://{}:6443 get endpointslice kubernetes", servers[0]);
+        on.until_kubectl(&line, |it| it.contains(&servers.join(",")));
+        at.apply_until_clean();
+        leads_to(&on, &[&address]);
+
+        let moved = format!("{}.77", address.rsplit_once('.').unwrap().0);
+        let config = fs::read_to_string(at.path("main.tf")).unwrap().replace(&address, &moved);
+        fs::write(at.path("main.tf"), &config).unwrap();
+        at.apply_until_clean();
+        leads_to(&on, &[&moved]);
+
+        fs::write(at.path("main.tf"), config.replace(ON, "")).unwrap();
+        at.apply_until_clean();
+        leads_to(&on, &servers);
     }
-    let line = format!("--server=https://{}:6443 get endpointslice kubernetes", servers[0]);
-    on.until_kubectl(&line, |it| it.contains(&servers.join(",")));
-    at.apply_until_clean();
-    leads_to(&on, &[&address]);
-
-    let moved = format!("{}.77", address.rsplit_once('.').unwrap().0);
-    let config = fs::read_to_string(at.path("main.tf")).unwrap().replace(&address, &moved);
-    fs::write(at.path("main.tf"), &config).unwrap();
-    at.apply_until_clean();
-    leads_to(&on, &[&moved]);
-
-    fs::write(at.path("main.tf"), config.replace(ON, "")).unwrap();
-    at.apply_until_clean();
-    leads_to(&on, &servers);
 }

@@ -3,7 +3,8 @@
 use std::fs;
 
 use harness::engine::Engine;
-use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSION};
+use harness::lab::cluster::{ABC, Cluster, UNPROTECTED};
+use harness::versions::ETCD;
 
 /// Reboots the first two hosts with each other's address, and corrects `known_hosts`.
 fn swap_addresses(on: &Cluster) {
@@ -22,23 +23,26 @@ fn swap_addresses(on: &Cluster) {
     }
 }
 
-#[test]
-#[ignore = "run by `make soak`"]
-fn keeps_data_after_swapped_addresses() {
-    let Some(on) = Cluster::new(Engine::Terraform, 3) else { return };
-    on.spec(VERSION, &ABC, UNPROTECTED);
-    on.at.apply_until_clean();
-    on.etcdctl(2, &["put", "fruit", "apple"]);
+mod soak {
+    use super::*;
 
-    swap_addresses(&on);
-    on.at.plan().run.prints("If the machine has another address now");
-    let swapped = [("a", 1), ("b", 0), ("c", 2)];
-    on.spec(VERSION, &swapped, UNPROTECTED);
-    on.at.apply_fails().prints("the hosts no longer have the addresses of their members");
-    let restore = format!("{UNPROTECTED}\nrestore = {{ generation = 1, from = \"survivor\" }}");
-    on.spec(VERSION, &swapped, &restore);
-    on.at.apply_until_clean();
-    assert_eq!(on.etcdctl(2, &["get", "fruit", "--print-value-only"]), "apple");
-    assert_eq!(on.members(2).len(), 3);
-    on.at.destroy();
+    #[test]
+    fn keeps_data_after_swapped_addresses() {
+        let Some(on) = Cluster::new(Engine::Terraform, 3) else { return };
+        on.spec(ETCD, &ABC, UNPROTECTED);
+        on.at.apply_until_clean();
+        on.etcdctl(2, &["put", "fruit", "apple"]);
+
+        swap_addresses(&on);
+        on.at.plan().run.prints("If the machine has another address now");
+        let swapped = [("a", 1), ("b", 0), ("c", 2)];
+        on.spec(ETCD, &swapped, UNPROTECTED);
+        on.at.apply_fails().prints("the hosts no longer have the addresses of their members");
+        let restore = format!("{UNPROTECTED}\nrestore = {{ generation = 1, from = \"survivor\" }}");
+        on.spec(ETCD, &swapped, &restore);
+        on.at.apply_until_clean();
+        assert_eq!(on.etcdctl(2, &["get", "fruit", "--print-value-only"]), "apple");
+        assert_eq!(on.members(2).len(), 3);
+        on.at.destroy();
+    }
 }

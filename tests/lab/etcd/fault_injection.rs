@@ -1,29 +1,33 @@
 //! Tests that kill the provider after a step: the next apply reaches the same result, and no acknowledged write is lost.
 
 use harness::engine::Engine;
-use harness::lab::cluster::{ABC, Cluster, VERSIONS};
+use harness::lab::cluster::{ABC, Cluster};
+use harness::versions::ETCD_MINORS;
 
 use super::client::Client;
 use super::running_apply::quota;
 use crate::running_apply::{Kills, LIMIT, killed_after_steps};
 
-/// Kills the provider after the first two steps of each operation.
-#[test]
-fn continues_after_killed_provider() {
-    inject_faults(Engine::Terraform, |run| run < 2);
-}
+mod soak {
+    use super::*;
 
-/// Kills the provider after every step of each operation. Takes minutes.
-#[test]
-#[ignore = "run by `make soak`"]
-fn continues_after_kill_at_every_step() {
-    inject_faults(Engine::Tofu, |_| true);
+    /// Kills the provider after the first two steps of each operation.
+    #[test]
+    fn continues_after_killed_provider() {
+        inject_faults(Engine::Terraform, |run| run < 2);
+    }
+
+    /// Kills the provider after every step of each operation. Takes minutes.
+    #[test]
+    fn continues_after_kill_at_every_step() {
+        inject_faults(Engine::Tofu, |_| true);
+    }
 }
 
 fn inject_faults(engine: Engine, chosen: fn(usize) -> bool) {
     let Some(on) = Cluster::new(engine, 4) else { return };
     let kills = Kills { chosen, limit: LIMIT, max_runs: 60 };
-    let [_, now, next] = VERSIONS;
+    let [_, now, next] = ETCD_MINORS;
     on.offer_etcd(&[now]);
     let (less, renamed) = ([("a", 0), ("b", 1), ("d", 3)], [("a", 0), ("d", 3), ("z", 1)]);
     let more = [&ABC[..], &less[2..]].concat();

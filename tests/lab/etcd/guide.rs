@@ -136,81 +136,87 @@ impl Reader {
     }
 }
 
-#[test]
-#[ignore = "minutes; `make soak` runs it"]
-fn follows_guide_to_disaster_recovery() {
-    let Some(on) = Cluster::new(Engine::Terraform, 3) else { return };
-    // The guide has its own `terraform` block.
-    let provider = fs::read_to_string(on.at.path("provider.tf")).unwrap();
-    let (_, provider) = provider.split_once("provider \"ha\"").unwrap();
-    on.at.provider(&format!("provider \"ha\"{provider}"));
-    let mut reader = Reader::new(on);
-    // Without API servers, the test takes a fraction of the time.
-    reader.section("Without the module");
-    let (before, cluster) = (reader.block("terraform"), reader.block("terraform"));
-    reader.cluster.clone_from(&cluster);
-    reader.rest = GUIDE;
-    reader.section("Prepare for a disaster");
-    let with_trigger = |number: u32| {
-        let more =
-            format!("retention = {{ last = 7, daily = 14 }}\n  triggers = {{ it = {number} }}");
-        before.replace("retention = { last = 7, daily = 14 }", &more)
-    };
-    reader.before = before.clone();
-    fs::create_dir(reader.on.at.path("safe")).unwrap();
-    reader.restore(None);
-    reader.on.at.apply_until_clean();
-    reader.on.etcdctl(0, &["put", "fruit", "apple"]);
-    // A trigger stands in for the nightly schedule.
-    reader.before = with_trigger(1);
-    reader.restore(None);
-    reader.on.at.apply_until_clean();
-    reader.find_snapshot();
-    reader.follow();
-    reader.on.etcdctl(0, &["put", "later", "pear"]);
+mod soak {
+    use super::*;
 
-    reader.section("One etcd member or its disk is lost");
-    reader.on.lab.ssh(2, "systemctl stop etcd-prod; rm -r /var/lib/etcd/prod");
-    reader.follow();
-    reader.has("later", "pear");
+    #[test]
+    fn follows_guide_to_disaster_recovery() {
+        let Some(on) = Cluster::new(Engine::Terraform, 3) else { return };
+        // The guide has its own `terraform` block.
+        let provider = fs::read_to_string(on.at.path("provider.tf")).unwrap();
+        let (_, provider) = provider.split_once("provider \"ha\"").unwrap();
+        on.at.provider(&format!("provider \"ha\"{provider}"));
+        let mut reader = Reader::new(on);
+        // Without API servers, the test takes a fraction of the time.
+        reader.section("Without the module");
+        let (before, cluster) = (reader.block("terraform"), reader.block("terraform"));
+        reader.cluster.clone_from(&cluster);
+        reader.rest = GUIDE;
+        reader.section("Prepare for a disaster");
+        let with_trigger = |number: u32| {
+            let more =
+                format!("retention = {{ last = 7, daily = 14 }}\n  triggers = {{ it = {number} }}");
+            before.replace("retention = { last = 7, daily = 14 }", &more)
+        };
+        reader.before = before.clone();
+        fs::create_dir(reader.on.at.path("safe")).unwrap();
+        reader.restore(None);
+        reader.on.at.apply_until_clean();
+        reader.on.etcdctl(0, &["put", "fruit", "apple"]);
+        // A trigger stands in for the nightly schedule.
+        reader.before = with_trigger(1);
+        reader.restore(None);
+        reader.on.at.apply_until_clean();
+        reader.find_snapshot();
+        reader.follow();
+        reader.on.etcdctl(0, &["put", "later", "pear"]);
 
-    reader.section("etcd has lost quorum");
-    reader.rebuild(&[1, 2]);
-    reader.restore(None);
-    reader.on.at.plan().run.prints("service on a has no quorum");
-    let module = reader.block("hcl");
-    let (_, arguments) = module.split_once("  # Members whose").unwrap();
-    assert!(cluster.ends_with(arguments), "the module and the resource get different arguments");
-    reader.configure(&cluster);
-    let shown = reader.follow();
-    let key = reader.host_keys[0].split(' ').nth(3).unwrap();
-    assert!(shown.contains(key.trim_end_matches('"')), "{shown}");
-    let printed = reader.follow();
-    assert!(printed.contains("verify the newest data of the surviving members"), "{printed}");
-    reader.has("later", "pear");
+        reader.section("One etcd member or its disk is lost");
+        reader.on.lab.ssh(2, "systemctl stop etcd-prod; rm -r /var/lib/etcd/prod");
+        reader.follow();
+        reader.has("later", "pear");
 
-    reader.section("All etcd members are lost");
-    reader.rebuild(&ALL);
-    reader.follow();
-    let restore = reader.block("hcl");
-    reader.restore(Some(&restore));
-    reader.follow();
-    reader.has("fruit", "apple");
-    reader.has("later", "");
+        reader.section("etcd has lost quorum");
+        reader.rebuild(&[1, 2]);
+        reader.restore(None);
+        reader.on.at.plan().run.prints("service on a has no quorum");
+        let module = reader.block("hcl");
+        let (_, arguments) = module.split_once("  # Members whose").unwrap();
+        assert!(
+            cluster.ends_with(arguments),
+            "the module and the resource get different arguments"
+        );
+        reader.configure(&cluster);
+        let shown = reader.follow();
+        let key = reader.host_keys[0].split(' ').nth(3).unwrap();
+        assert!(shown.contains(key.trim_end_matches('"')), "{shown}");
+        let printed = reader.follow();
+        assert!(printed.contains("verify the newest data of the surviving members"), "{printed}");
+        reader.has("later", "pear");
 
-    reader.section("Objects were deleted by mistake");
-    reader.before = with_trigger(2);
-    reader.configure(&reader.cluster);
-    reader.on.at.apply_until_clean();
-    reader.find_snapshot();
-    reader.on.etcdctl(0, &["del", "fruit"]);
-    let restore = reader.block("hcl");
-    reader.restore(Some(&restore));
-    reader.follow();
-    reader.has("fruit", "apple");
-    let open =
-        reader.cluster.replace("  lost_hosts", "  deletion_protection = false\n  lost_hosts");
-    reader.configure(&open);
-    reader.on.at.apply_until_clean();
-    reader.on.at.destroy();
+        reader.section("All etcd members are lost");
+        reader.rebuild(&ALL);
+        reader.follow();
+        let restore = reader.block("hcl");
+        reader.restore(Some(&restore));
+        reader.follow();
+        reader.has("fruit", "apple");
+        reader.has("later", "");
+
+        reader.section("Objects were deleted by mistake");
+        reader.before = with_trigger(2);
+        reader.configure(&reader.cluster);
+        reader.on.at.apply_until_clean();
+        reader.find_snapshot();
+        reader.on.etcdctl(0, &["del", "fruit"]);
+        let restore = reader.block("hcl");
+        reader.restore(Some(&restore));
+        reader.follow();
+        reader.has("fruit", "apple");
+        let open =
+            reader.cluster.replace("  lost_hosts", "  deletion_protection = false\n  lost_hosts");
+        reader.configure(&open);
+        reader.on.at.apply_until_clean();
+        reader.on.at.destroy();
+    }
 }

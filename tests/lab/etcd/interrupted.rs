@@ -6,10 +6,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use harness::engine::Engine;
-use harness::lab::cluster::{ABC, Cluster, VERSION};
+use harness::lab::cluster::{ABC, Cluster};
 use harness::lab::network::End;
 use harness::processes::until_within;
 use harness::run::Run;
+use harness::versions::ETCD;
 
 use super::client::Client;
 use super::running_apply::{during_a_roll, quota};
@@ -19,54 +20,9 @@ use crate::running_apply::{
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-#[test]
-fn continues_interrupted_run() {
-    let Some(on) = Cluster::new(Engine::Terraform, 3) else { return };
-    keeps_unsuitable_hosts_unchanged(&on);
-    // An interrupted create must leave no state: Terraform would replace a tainted resource, which would destroy the cluster.
-    let interruptions: [(&str, Interruption); 3] = [
-        ("take ownership", interrupt),
-        ("install etcd", interrupt_twice),
-        ("start the initial members", kill_engine),
-    ];
-    for (words, interruption) in interruptions {
-        on.spec(VERSION, &ABC, &quota(0));
-        let running = during(&on.at, words);
-        interruption(&running);
-        assert!(!running.end_within(LIMIT).status.success(), "{words}");
-        assert!(!is_in_state(&on), "{words}");
-    }
-    on.at.apply_until_clean();
-    assert_eq!(on.members(0).len(), 3);
-
-    let client = Client::start(&on, &ALL);
-    let interruptions: [(&str, Interruption); 4] = [
-        ("interrupted", interrupt),
-        ("interrupted twice", interrupt_twice),
-        ("an engine killed", kill_engine),
-        ("a provider killed", kill_provider),
-    ];
-    for (number, (what, interruption)) in interruptions.into_iter().enumerate() {
-        let running = during_a_roll(&on, number + 1);
-        interruption(&running);
-        let ended = Run::new(what, &running.end_within(LIMIT));
-        assert!(!ended.has("tainted"), "{what}: {}", ended.text);
-        if what == "interrupted" {
-            ended.fails().prints("the run was cancelled after this step: restart etcd on");
-        }
-        // A member whose restart was interrupted becomes ready without an apply.
-        wait_until_healthy(&on);
-        on.at.plan().run.prints("restart etcd on");
-        on.at.apply_until_clean().never_prints("tainted");
-        eprintln!("{what}: {:?}", client.lap());
-    }
-    eprintln!("{} writes", client.end());
-    on.at.destroy();
-}
-
 /// Asserts that the preflight checks report each unsuitable host before any host is changed.
 fn keeps_unsuitable_hosts_unchanged(on: &Cluster) {
-    on.spec(VERSION, &ABC, &quota(0));
+    on.spec(ETCD, &ABC, &quota(0));
     on.lab.ssh(1, "systemd-run --quiet --unit=taken systemd-socket-activate -l 2380 true");
     on.lab.small_disk(2, "/var/lib/etcd", 64);
     on.at
@@ -94,66 +50,118 @@ fn keeps_unsuitable_hosts_unchanged(on: &Cluster) {
     }
 }
 
-#[test]
-fn survives_lost_connections() {
-    let Some(on) = Cluster::new(Engine::Tofu, 3) else { return };
-    on.spec(VERSION, &ABC, &quota(0));
-    on.at.apply_until_clean();
-    let client = Client::start(&on, &ALL);
+mod soak {
+    use super::*;
 
-    // The provider's connection to c drops silently, while the member on c keeps serving.
-    let running = during_a_roll(&on, 1);
-    on.lab.block(End::Here, End::Host(2));
-    on.lab.block(End::Host(2), End::Here);
-    thread::sleep(Duration::from_secs(20));
-    on.lab.heal();
-    converges(&on.at, running);
-    eprintln!("a connection lost silently: {:?}", client.lap());
+    #[test]
+    fn continues_interrupted_run() {
+        let Some(on) = Cluster::new(Engine::Terraform, 3) else { return };
+        keeps_unsuitable_hosts_unchanged(&on);
+        // An interrupted create must leave no state: Terraform would replace a tainted resource, which would destroy the cluster.
+        let interruptions: [(&str, Interruption); 3] = [
+            ("take ownership", interrupt),
+            ("install etcd", interrupt_twice),
+            ("start the initial members", kill_engine),
+        ];
+        for (words, interruption) in interruptions {
+            on.spec(ETCD, &ABC, &quota(0));
+            let running = during(&on.at, words);
+            interruption(&running);
+            assert!(!running.end_within(LIMIT).status.success(), "{words}");
+            assert!(!is_in_state(&on), "{words}");
+        }
+        on.at.apply_until_clean();
+        assert_eq!(on.members(0).len(), 3);
 
-    let running = during_a_roll(&on, 2);
-    // This also kills the test's own session, so the exit status is ignored.
-    on.lab.ssh_as("root", 2, "pkill -KILL -f '^sshd: root'");
-    converges(&on.at, running);
-    eprintln!("a connection closed: {:?}", client.lap());
-
-    // A host stalls while a second apply starts.
-    let running = during_a_roll(&on, 3);
-    on.lab.freeze(2);
-    let began = Instant::now();
-    let refused = apply_in_other_directory(&on).fails();
-    refused.prints("another run holds the lock").prints("the lock is held by ").prints(" (run ");
-    thread::sleep(Duration::from_secs(17).saturating_sub(began.elapsed()));
-    on.lab.thaw(2);
-    converges(&on.at, running);
-    eprintln!("a host frozen: {:?}", client.lap());
-
-    // Every host loses some of its outgoing packets.
-    for host in ALL {
-        on.lab.lose(5, End::Host(host), End::Anyone);
+        let client = Client::start(&on, &ALL);
+        let interruptions: [(&str, Interruption); 4] = [
+            ("interrupted", interrupt),
+            ("interrupted twice", interrupt_twice),
+            ("an engine killed", kill_engine),
+            ("a provider killed", kill_provider),
+        ];
+        for (number, (what, interruption)) in interruptions.into_iter().enumerate() {
+            let running = during_a_roll(&on, number + 1);
+            interruption(&running);
+            let ended = Run::new(what, &running.end_within(LIMIT));
+            assert!(!ended.has("tainted"), "{what}: {}", ended.text);
+            if what == "interrupted" {
+                ended.fails().prints("the run was cancelled after this step: restart etcd on");
+            }
+            // A member whose restart was interrupted becomes ready without an apply.
+            wait_until_healthy(&on);
+            on.at.plan().run.prints("restart etcd on");
+            on.at.apply_until_clean().never_prints("tainted");
+            eprintln!("{what}: {:?}", client.lap());
+        }
+        eprintln!("{} writes", client.end());
+        on.at.destroy();
     }
-    on.spec(VERSION, &ABC, &quota(4));
-    on.at.apply_until_clean();
-    on.lab.heal();
-    eprintln!("packets lost: {:?}", client.lap());
 
-    // A host reboots during the apply.
-    let running = during_a_roll(&on, 5);
-    on.lab.reboot(1);
-    Run::new("apply", &running.end_within(LIMIT)).succeeds();
-    wait_until_healthy(&on);
-    on.at.plan_is_empty();
-    eprintln!("a host rebooted: {:?}", client.lap());
-    eprintln!("{} writes", client.end());
+    #[test]
+    fn survives_lost_connections() {
+        let Some(on) = Cluster::new(Engine::Tofu, 3) else { return };
+        on.spec(ETCD, &ABC, &quota(0));
+        on.at.apply_until_clean();
+        let client = Client::start(&on, &ALL);
 
-    for host in ALL {
-        on.lab.cut_power(host);
+        // The provider's connection to c drops silently, while the member on c keeps serving.
+        let running = during_a_roll(&on, 1);
+        on.lab.block(End::Here, End::Host(2));
+        on.lab.block(End::Host(2), End::Here);
+        thread::sleep(Duration::from_secs(20));
+        on.lab.heal();
+        converges(&on.at, running);
+        eprintln!("a connection lost silently: {:?}", client.lap());
+
+        let running = during_a_roll(&on, 2);
+        // This also kills the test's own session, so the exit status is ignored.
+        on.lab.ssh_as("root", 2, "pkill -KILL -f '^sshd: root'");
+        converges(&on.at, running);
+        eprintln!("a connection closed: {:?}", client.lap());
+
+        // A host stalls while a second apply starts.
+        let running = during_a_roll(&on, 3);
+        on.lab.freeze(2);
+        let began = Instant::now();
+        let refused = apply_in_other_directory(&on).fails();
+        refused
+            .prints("another run holds the lock")
+            .prints("the lock is held by ")
+            .prints(" (run ");
+        thread::sleep(Duration::from_secs(17).saturating_sub(began.elapsed()));
+        on.lab.thaw(2);
+        converges(&on.at, running);
+        eprintln!("a host frozen: {:?}", client.lap());
+
+        // Every host loses some of its outgoing packets.
+        for host in ALL {
+            on.lab.lose(5, End::Host(host), End::Anyone);
+        }
+        on.spec(ETCD, &ABC, &quota(4));
+        on.at.apply_until_clean();
+        on.lab.heal();
+        eprintln!("packets lost: {:?}", client.lap());
+
+        // A host reboots during the apply.
+        let running = during_a_roll(&on, 5);
+        on.lab.reboot(1);
+        Run::new("apply", &running.end_within(LIMIT)).succeeds();
+        wait_until_healthy(&on);
+        on.at.plan_is_empty();
+        eprintln!("a host rebooted: {:?}", client.lap());
+        eprintln!("{} writes", client.end());
+
+        for host in ALL {
+            on.lab.cut_power(host);
+        }
+        for host in ALL {
+            on.lab.start(host);
+        }
+        wait_until_healthy(&on);
+        on.at.plan_is_empty();
+        on.at.destroy();
     }
-    for host in ALL {
-        on.lab.start(host);
-    }
-    wait_until_healthy(&on);
-    on.at.plan_is_empty();
-    on.at.destroy();
 }
 
 /// Applies from another directory, with a copy of the state.

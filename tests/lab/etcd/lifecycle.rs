@@ -4,7 +4,8 @@ use std::fs;
 use std::time::{Duration, Instant, SystemTime};
 
 use harness::engine::Engine;
-use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSION, Written, written};
+use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, Written, written};
+use harness::versions::ETCD;
 
 use super::certificates::{Wrong, spoil, yesterday};
 use super::client::{Client, WAIT_LIMIT};
@@ -34,43 +35,47 @@ fn within(bound: Duration, on: &Cluster, client: &Client, hosts: &[usize], what:
     assert!(lap.outage < bound, "{what}: {lap:?}");
 }
 
-#[test]
-fn creates_and_destroys_with_terraform() {
-    let Some(on) = Cluster::new(Engine::Terraform, 5) else { return };
-    let all = [0, 1, 2, 3, 4];
-    let began = Instant::now();
-    on.spec(VERSION, &ABC, "");
-    on.at.plan().run.prints("start the initial members a, b, c");
-    on.at.apply_until_clean();
-    eprintln!("bring-up: {:?}", began.elapsed());
-    let client = Client::start(&on, &all);
+mod soak {
+    use super::*;
 
-    on.spec(VERSION, &[&ABC[..], &[("d", 3), ("e", 4)]].concat(), "");
-    planned(&on, &client, &all, "from three to five");
-    assert_eq!(on.members(4).len(), 5);
-    assert!(on.members(4).values().all(|is_learner| !is_learner));
+    #[test]
+    fn creates_and_destroys_with_terraform() {
+        let Some(on) = Cluster::new(Engine::Terraform, 5) else { return };
+        let all = [0, 1, 2, 3, 4];
+        let began = Instant::now();
+        on.spec(ETCD, &ABC, "");
+        on.at.plan().run.prints("start the initial members a, b, c");
+        on.at.apply_until_clean();
+        eprintln!("bring-up: {:?}", began.elapsed());
+        let client = Client::start(&on, &all);
 
-    on.spec(VERSION, &[("a", 0), ("d", 3), ("e", 4)], "");
-    planned_leave(&on, &client, &all, "from five to three");
-    assert_eq!(on.members(0).len(), 3);
-    is_bare(&on, 1);
+        on.spec(ETCD, &[&ABC[..], &[("d", 3), ("e", 4)]].concat(), "");
+        planned(&on, &client, &all, "from three to five");
+        assert_eq!(on.members(4).len(), 5);
+        assert!(on.members(4).values().all(|is_learner| !is_learner));
 
-    on.spec(VERSION, &[("z", 0), ("d", 3), ("e", 4)], "");
-    on.at.plan().run.prints("restart etcd on z");
-    planned(&on, &client, &all, "a key renamed");
-    assert!(on.members(0).contains_key("z"));
+        on.spec(ETCD, &[("a", 0), ("d", 3), ("e", 4)], "");
+        planned_leave(&on, &client, &all, "from five to three");
+        assert_eq!(on.members(0).len(), 3);
+        is_bare(&on, 1);
 
-    let more = "quota_backend_bytes = 1073741824";
-    on.spec(VERSION, &[("z", 0), ("d", 3), ("e", 4)], more);
-    planned(&on, &client, &all, "an argument changed");
+        on.spec(ETCD, &[("z", 0), ("d", 3), ("e", 4)], "");
+        on.at.plan().run.prints("restart etcd on z");
+        planned(&on, &client, &all, "a key renamed");
+        assert!(on.members(0).contains_key("z"));
 
-    certificates_are_renewed(&on, &client);
-    imports_after_lost_state(&on, &client);
-    changes_address(&on, &client, more);
-    machines_die(&on, &client, more);
+        let more = "quota_backend_bytes = 1073741824";
+        on.spec(ETCD, &[("z", 0), ("d", 3), ("e", 4)], more);
+        planned(&on, &client, &all, "an argument changed");
 
-    eprintln!("{} writes", client.end());
-    a_lost_host_does_not_stop_the_end(&on);
+        certificates_are_renewed(&on, &client);
+        imports_after_lost_state(&on, &client);
+        changes_address(&on, &client, more);
+        machines_die(&on, &client, more);
+
+        eprintln!("{} writes", client.end());
+        a_lost_host_does_not_stop_the_end(&on);
+    }
 }
 
 /// Asserts that an apply replaces invalid certificates, even if no member has a valid one.
@@ -122,18 +127,18 @@ fn changes_address(on: &Cluster, client: &Client, more: &str) {
     on.lab.ssh(3, &format!("ip address add {other}/24 dev host0"));
     let of_member = format!("address = \"{other}\"");
     let d = Written { of_member: &of_member, ..written("d", 3) };
-    on.spec_of(VERSION, &[written("z", 0), d, written("e", 4)], more);
+    on.spec_of(ETCD, &[written("z", 0), d, written("e", 4)], more);
     on.at.plan().run.prints(&format!("change the peer URL of d to https://{other}:2380"));
     planned(on, client, &[0, 3, 4], "an address changed");
     assert!(on.etcdctl(0, &["member", "list"]).contains(&format!("https://{other}:2379")));
-    on.spec(VERSION, &[("z", 0), ("d", 3), ("e", 4)], more);
+    on.spec(ETCD, &[("z", 0), ("d", 3), ("e", 4)], more);
     planned(on, client, &[0, 3, 4], "and changed back");
 }
 
 fn machines_die(on: &Cluster, client: &Client, more: &str) {
     on.lab.cut_power(3);
     on.at.plan().run.prints("d cannot be checked");
-    on.spec(VERSION, &[("z", 0), ("b", 1), ("e", 4)], more);
+    on.spec(ETCD, &[("z", 0), ("b", 1), ("e", 4)], more);
     // The dead host may have been the leader, so an election is allowed here.
     on.at.apply_until_clean();
     assert_eq!(on.members(0).into_keys().collect::<Vec<_>>(), ["b", "e", "z"]);
@@ -146,25 +151,25 @@ fn machines_die(on: &Cluster, client: &Client, more: &str) {
     assert!(2 <= refused.text.matches("SHA256:").count(), "{}", refused.text);
     let key = on.host_key(1);
     let b = Written { of_host: &key, ..written("b", 1) };
-    on.spec_of(VERSION, &[written("z", 0), b, written("e", 4)], more);
+    on.spec_of(ETCD, &[written("z", 0), b, written("e", 4)], more);
     on.at.apply_until_clean();
     assert_eq!(on.members(1).len(), 3);
     eprintln!("a rebuilt machine: {:?}", client.lap());
     // The new key is now pinned in the state.
-    on.spec(VERSION, &[("z", 0), ("b", 1), ("e", 4)], more);
+    on.spec(ETCD, &[("z", 0), ("b", 1), ("e", 4)], more);
     on.at.apply_until_clean();
 }
 
 fn a_lost_host_does_not_stop_the_end(on: &Cluster) {
     let zbe = [("z", 0), ("b", 1), ("e", 4)];
-    on.spec(VERSION, &zbe, UNPROTECTED);
+    on.spec(ETCD, &zbe, UNPROTECTED);
     on.at.apply_until_clean();
     on.lab.cut_power(1);
     let refused = on.at.run(&["destroy", "-auto-approve"]).fails();
     refused.prints("the destroy must clean up b, but cannot connect").prints(
         "restore the connection, or add each host that is permanently gone to `lost_hosts`",
     );
-    on.spec(VERSION, &zbe, &format!("{UNPROTECTED}\n  lost_hosts = [\"b\"]"));
+    on.spec(ETCD, &zbe, &format!("{UNPROTECTED}\n  lost_hosts = [\"b\"]"));
     on.at.apply_until_clean();
     on.at.destroy().prints("The data of the etcd cluster was kept");
     for host in [0, 4] {

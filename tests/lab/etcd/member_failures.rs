@@ -4,8 +4,9 @@ use std::thread;
 use std::time::Duration;
 
 use harness::engine::Engine;
-use harness::lab::cluster::{ABC, Cluster, VERSION};
+use harness::lab::cluster::{ABC, Cluster};
 use harness::processes::until_within;
+use harness::versions::ETCD;
 
 use super::client::Client;
 use super::running_apply::{during_a_roll, quota};
@@ -15,66 +16,70 @@ const ALL: [usize; 3] = [0, 1, 2];
 /// The longest write pause after the leader dies: up to twice the election timeout, plus the client's request timeout.
 const ELECTED: Duration = Duration::from_secs(4);
 
-#[test]
-fn keeps_impaired_members() {
-    let Some(on) = Cluster::new(Engine::Terraform, 4) else { return };
-    on.spec(VERSION, &ABC, &quota(0));
-    on.at.apply_until_clean();
-    let client = Client::start(&on, &ALL);
+mod soak {
+    use super::*;
 
-    // The leader dies while a member joins.
-    on.spec(VERSION, &[&ABC[..], &[("d", 3)]].concat(), &quota(0));
-    let running = during(&on.at, "add d as a learner");
-    let leader = leader(&on);
-    client.lap();
-    on.lab.ssh(leader, &format!("kill -KILL {}", on.pid(leader)));
-    converges(&on.at, running);
-    let lap = client.lap();
-    eprintln!("a leader killed: {lap:?}");
-    assert!(lap.outage < ELECTED, "{lap:?}");
-    on.spec(VERSION, &ABC, &quota(0));
-    on.at.apply_until_clean();
-    assert_eq!(on.members(0).len(), 3);
+    #[test]
+    fn keeps_impaired_members() {
+        let Some(on) = Cluster::new(Engine::Terraform, 4) else { return };
+        on.spec(ETCD, &ABC, &quota(0));
+        on.at.apply_until_clean();
+        let client = Client::start(&on, &ALL);
 
-    // A member hangs: the apply must neither restart another member nor remove this one.
-    let hung = follower(&on);
-    let ids = on.etcdctl(0, &["member", "list"]);
-    on.lab.ssh(hung, "systemctl kill -s STOP etcd-prod");
-    on.spec(VERSION, &ABC, &quota(1));
-    let before = ALL.map(|it| on.pid(it));
-    let running = harness::processes::Running::new(on.at.spawn_apply(|_| ()));
-    thread::sleep(Duration::from_secs(10));
-    assert_eq!(ALL.map(|it| on.pid(it)), before, "nothing restarts meanwhile");
-    on.lab.ssh(hung, "systemctl kill -s CONT etcd-prod");
-    converges(&on.at, running);
-    assert_eq!(on.etcdctl(0, &["member", "list"]), ids);
-    eprintln!("a member that hangs: {:?}", client.lap());
+        // The leader dies while a member joins.
+        on.spec(ETCD, &[&ABC[..], &[("d", 3)]].concat(), &quota(0));
+        let running = during(&on.at, "add d as a learner");
+        let leader = leader(&on);
+        client.lap();
+        on.lab.ssh(leader, &format!("kill -KILL {}", on.pid(leader)));
+        converges(&on.at, running);
+        let lap = client.lap();
+        eprintln!("a leader killed: {lap:?}");
+        assert!(lap.outage < ELECTED, "{lap:?}");
+        on.spec(ETCD, &ABC, &quota(0));
+        on.at.apply_until_clean();
+        assert_eq!(on.members(0).len(), 3);
 
-    // The leader is partitioned. The others elect a new leader, and the apply must not stop a second member.
-    let alone = self::leader(&on);
-    let rest: Vec<_> = ALL.into_iter().filter(|it| *it != alone).collect();
-    let running = during_a_roll(&on, 2);
-    on.lab.partition(&[alone], &rest);
-    thread::sleep(Duration::from_secs(8));
-    on.lab.heal();
-    converges(&on.at, running);
-    assert_eq!(on.etcdctl(0, &["member", "list"]), ids);
-    eprintln!("a leader parted from the others: {:?}", client.lap());
+        // A member hangs: the apply must neither restart another member nor remove this one.
+        let hung = follower(&on);
+        let ids = on.etcdctl(0, &["member", "list"]);
+        on.lab.ssh(hung, "systemctl kill -s STOP etcd-prod");
+        on.spec(ETCD, &ABC, &quota(1));
+        let before = ALL.map(|it| on.pid(it));
+        let running = harness::processes::Running::new(on.at.spawn_apply(|_| ()));
+        thread::sleep(Duration::from_secs(10));
+        assert_eq!(ALL.map(|it| on.pid(it)), before, "nothing restarts meanwhile");
+        on.lab.ssh(hung, "systemctl kill -s CONT etcd-prod");
+        converges(&on.at, running);
+        assert_eq!(on.etcdctl(0, &["member", "list"]), ids);
+        eprintln!("a member that hangs: {:?}", client.lap());
 
-    // Every member is partitioned from every other.
-    let running = during_a_roll(&on, 3);
-    on.lab.partition(&[0], &[1, 2]);
-    on.lab.partition(&[1], &[2]);
-    thread::sleep(Duration::from_secs(8));
-    on.lab.heal();
-    converges(&on.at, running);
-    assert_eq!(on.etcdctl(0, &["member", "list"]), ids);
-    eprintln!("all parted: {:?}", client.lap());
+        // The leader is partitioned. The others elect a new leader, and the apply must not stop a second member.
+        let alone = self::leader(&on);
+        let rest: Vec<_> = ALL.into_iter().filter(|it| *it != alone).collect();
+        let running = during_a_roll(&on, 2);
+        on.lab.partition(&[alone], &rest);
+        thread::sleep(Duration::from_secs(8));
+        on.lab.heal();
+        converges(&on.at, running);
+        assert_eq!(on.etcdctl(0, &["member", "list"]), ids);
+        eprintln!("a leader parted from the others: {:?}", client.lap());
 
-    data_is_lost_and_comes_back(&on, &client);
-    eprintln!("{} writes", client.end());
-    an_old_state_is_refused(&on);
-    on.at.destroy();
+        // Every member is partitioned from every other.
+        let running = during_a_roll(&on, 3);
+        on.lab.partition(&[0], &[1, 2]);
+        on.lab.partition(&[1], &[2]);
+        thread::sleep(Duration::from_secs(8));
+        on.lab.heal();
+        converges(&on.at, running);
+        assert_eq!(on.etcdctl(0, &["member", "list"]), ids);
+        eprintln!("all parted: {:?}", client.lap());
+
+        data_is_lost_and_comes_back(&on, &client);
+        eprintln!("{} writes", client.end());
+        an_old_state_is_refused(&on);
+        on.at.destroy();
+    }
 }
 
 /// Asserts that a member without data does not found its own cluster, and that the data of a removed member cannot serve.
@@ -112,12 +117,12 @@ fn data_is_lost_and_comes_back(on: &Cluster, client: &Client) {
 fn an_old_state_is_refused(on: &Cluster) {
     let old = std::fs::read(on.at.path("terraform.tfstate")).unwrap();
     on.at.destroy();
-    on.spec(VERSION, &ABC, &quota(9));
+    on.spec(ETCD, &ABC, &quota(9));
     on.at.apply_until_clean();
     let state = on.at.path("terraform.tfstate");
     let now = std::fs::read(&state).unwrap();
     std::fs::write(&state, old).unwrap();
-    on.spec(VERSION, &ABC, &quota(10));
+    on.spec(ETCD, &ABC, &quota(10));
     let before = ALL.map(|it| on.pid(it));
     on.at.apply_fails().prints("the members belong to cluster").prints("but the state has cluster");
     assert_eq!(ALL.map(|it| on.pid(it)), before);

@@ -1,7 +1,8 @@
 //! Helpers that catch an apply during a rolling restart of etcd.
 
-use harness::lab::cluster::{ABC, Cluster, VERSION};
+use harness::lab::cluster::{ABC, Cluster};
 use harness::processes::Running;
+use harness::versions::ETCD;
 
 use crate::running_apply::during;
 
@@ -13,6 +14,6 @@ pub(crate) fn quota(number: usize) -> String {
 /// Starts a rolling restart, and returns once the first member has restarted.
 #[track_caller]
 pub(crate) fn during_a_roll(on: &Cluster, number: usize) -> Running {
-    on.spec(VERSION, &ABC, &quota(number));
+    on.spec(ETCD, &ABC, &quota(number));
     during(&on.at, "restart etcd on")
 }

@@ -6,8 +6,9 @@ use std::thread;
 
 use harness::engine::Engine;
 use harness::lab::cgroup;
-use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSION};
+use harness::lab::cluster::{ABC, Cluster, UNPROTECTED};
 use harness::lab::{Lab, PASSWORD};
+use harness::versions::ETCD;
 
 use crate::secrets::{holders, watch};
 
@@ -25,7 +26,7 @@ fn leaks_no_keys() {
         ("TMPDIR", temporary),
     ];
     on.at.environment.extend(environment.map(|(name, value)| (name.to_owned(), value)));
-    on.spec(VERSION, &ABC, UNPROTECTED);
+    on.spec(ETCD, &ABC, UNPROTECTED);
     on.at.apply_until_clean();
 
     let secrets = secrets(&on, &[0, 1, 2]);
@@ -33,7 +34,7 @@ fn leaks_no_keys() {
     assert!(2 * 7 < secrets.len());
     let (observations, shown) = thread::scope(|scope| {
         let life = scope.spawn(|| {
-            on.spec(VERSION, &[&ABC[..], &[("d", 3)]].concat(), UNPROTECTED);
+            on.spec(ETCD, &[&ABC[..], &[("d", 3)]].concat(), UNPROTECTED);
             on.at.plan();
             on.at.apply_until_clean();
         });

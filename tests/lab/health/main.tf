@@ -7,6 +7,8 @@ terraform {
   }
 }
 
+variable "etcd_version" { type = string }
+variable "kubernetes_version" { type = string }
 variable "hosts" { type = map(string) }
 variable "virtual_ip" { type = string }
 variable "node_pool" { type = any }
@@ -37,8 +39,8 @@ module "control_plane" {
   source = "../../../modules/control-plane"
 
   name               = "prod"
-  etcd_version       = "3.7.4"
-  kubernetes_version = "1.37.3"
+  etcd_version       = var.etcd_version
+  kubernetes_version = var.kubernetes_version
   endpoint           = "${split("/", var.virtual_ip)[0]}:6443"
 
   hosts               = local.hosts

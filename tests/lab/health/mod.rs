@@ -53,16 +53,18 @@ fn reports_and_repairs_sample_of_failures() {
     run(all_cells(), &sample);
 }
 
-#[test]
-#[ignore = "half an hour: run by `make soak`"]
-fn reports_and_repairs_even_cells() {
-    run_half(0);
-}
+mod soak {
+    use super::*;
 
-#[test]
-#[ignore = "half an hour: run by `make soak`"]
-fn reports_and_repairs_odd_cells() {
-    run_half(1);
+    #[test]
+    fn reports_and_repairs_even_cells() {
+        run_half(0);
+    }
+
+    #[test]
+    fn reports_and_repairs_odd_cells() {
+        run_half(1);
+    }
 }
 
 fn all_cells() -> impl Iterator<Item = Cell> {
@@ -97,7 +99,7 @@ fn start_store(lab: &Lab) -> Option<Daemon> {
     let root = lab.directory().join("store");
     fs::create_dir_all(root.join("backups")).unwrap();
     Some(Daemon::start(
-        Command::new(binaries("versitygw", "1.8.0")?.join("versitygw"))
+        Command::new(binaries("versitygw", "default")?.join("versitygw"))
             .args(["--quiet", "--port", &format!("{}:7070", lab.gateway()), "posix"])
             .arg(root)
             .envs([("ROOT_ACCESS_KEY", "lab"), ("ROOT_SECRET_KEY", "lab-secret")]),

@@ -69,11 +69,14 @@ fn moves_clients_of_haproxy() {
     leaves_checks_to_haproxy(&on);
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn moves_clients_of_nginx() {
-    let Some(on) = Front::bare(Engine::Tofu, 3) else { return };
-    moves_clients(&on, "nginx");
+mod soak {
+    use super::*;
+
+    #[test]
+    fn moves_clients_of_nginx() {
+        let Some(on) = Front::bare(Engine::Tofu, 3) else { return };
+        moves_clients(&on, "nginx");
+    }
 }
 
 fn moves_clients(on: &Front, engine: &str) {

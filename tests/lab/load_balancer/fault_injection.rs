@@ -18,13 +18,6 @@ fn continues_after_killed_provider() {
     inject_faults(Engine::Terraform, |run| run < 2);
 }
 
-/// Kills the provider after every step of each operation. Takes minutes.
-#[test]
-#[ignore = "run by `make soak`"]
-fn continues_after_kill_at_every_step() {
-    inject_faults(Engine::Tofu, |_| true);
-}
-
 fn inject_faults(engine: Engine, chosen: fn(usize) -> bool) {
     let Some(on) = Front::new(engine, 4) else { return };
     let other = [LBS[0], ("lb3", 2)];
@@ -60,27 +53,40 @@ fn inject_faults(engine: Engine, chosen: fn(usize) -> bool) {
     }
 }
 
-/// Keeps as many connections open as a small cluster has watches, through about a year's worth of changes.
-#[test]
-#[ignore = "run by `make soak`"]
-fn keeps_connections_during_hundred_changes() {
-    let Some(on) = Front::new(Engine::Terraform, 3) else { return };
-    on.spec(&LBS, &[0, 1, 2], "");
-    on.apply_until_clean("bring-up");
-    on.settled_on(&[0, 1]);
-    let load = Load::start(on.to(), &on.trust);
-    let mut idle = NoAnswer::open(on.to(), &on.trust, 200);
-    let began = load.begin();
-    for change in 0..100 {
-        // A backend is added and removed in turn, and every third change needs a reload.
-        let servers: &[usize] = if change % 2 == 0 { &[0, 1] } else { &[0, 1, 2] };
-        on.spec(&LBS, servers, &format!("proxy_timeouts = {{ idle = \"{}m\" }}", 60 + change / 3));
-        on.at.apply();
+mod soak {
+    use super::*;
+
+    /// Kills the provider after every step of each operation. Takes minutes.
+    #[test]
+    fn continues_after_kill_at_every_step() {
+        inject_faults(Engine::Tofu, |_| true);
     }
-    on.at.plan_is_empty();
-    let lap = load.lap(&began);
-    eprintln!("a hundred changes: {lap:?}");
-    assert_eq!((lap.failed, idle.cut()), (0, 0), "{lap:?}");
-    drop(load);
-    on.at.destroy();
+
+    /// Keeps as many connections open as a small cluster has watches, through about a year's worth of changes.
+    #[test]
+    fn keeps_connections_during_hundred_changes() {
+        let Some(on) = Front::new(Engine::Terraform, 3) else { return };
+        on.spec(&LBS, &[0, 1, 2], "");
+        on.apply_until_clean("bring-up");
+        on.settled_on(&[0, 1]);
+        let load = Load::start(on.to(), &on.trust);
+        let mut idle = NoAnswer::open(on.to(), &on.trust, 200);
+        let began = load.begin();
+        for change in 0..100 {
+            // A backend is added and removed in turn, and every third change needs a reload.
+            let servers: &[usize] = if change % 2 == 0 { &[0, 1] } else { &[0, 1, 2] };
+            on.spec(
+                &LBS,
+                servers,
+                &format!("proxy_timeouts = {{ idle = \"{}m\" }}", 60 + change / 3),
+            );
+            on.at.apply();
+        }
+        on.at.plan_is_empty();
+        let lap = load.lap(&began);
+        eprintln!("a hundred changes: {lap:?}");
+        assert_eq!((lap.failed, idle.cut()), (0, 0), "{lap:?}");
+        drop(load);
+        on.at.destroy();
+    }
 }

@@ -33,57 +33,61 @@ fn noticed_briefly(on: &Front, load: &Load, what: &str) {
     assert!(lap.outage.as_secs() < 3, "{what}: {lap:?}");
 }
 
-#[test]
-fn creates_and_destroys_with_terraform() {
-    let Some(on) = Front::bare(Engine::Terraform, 4) else { return };
-    keeps_foreign_files(&on);
-    on.spec(&LBS, &[0, 1], "install = \"never\"");
-    on.at
-        .apply_fails()
-        .prints("haproxy (or keepalived, if `virtual_ip` is set) is not installed on lb1, lb2");
-    on.spec(&LBS, &[0, 1], "");
-    let plan = on.at.plan().run.prints("install the load balancer packages on lb1, lb2");
-    plan.prints("start keepalived on lb1");
-    on.apply_until_clean("bring-up");
-    let (_, took) = on.settled_on(&[0, 1]);
-    eprintln!("an answer after {took:?}");
+mod soak {
+    use super::*;
 
-    let load = Load::start(on.to(), &on.trust);
-    load.runs_on();
-    changes_are_not_noticed(&on, &load);
-    sends_nothing_invalid(&on, &load);
-    repair_of_edited_files(&on, &load);
-    imports_after_lost_state(&on);
+    #[test]
+    fn creates_and_destroys_with_terraform() {
+        let Some(on) = Front::bare(Engine::Terraform, 4) else { return };
+        keeps_foreign_files(&on);
+        on.spec(&LBS, &[0, 1], "install = \"never\"");
+        on.at
+            .apply_fails()
+            .prints("haproxy (or keepalived, if `virtual_ip` is set) is not installed on lb1, lb2");
+        on.spec(&LBS, &[0, 1], "");
+        let plan = on.at.plan().run.prints("install the load balancer packages on lb1, lb2");
+        plan.prints("start keepalived on lb1");
+        on.apply_until_clean("bring-up");
+        let (_, took) = on.settled_on(&[0, 1]);
+        eprintln!("an answer after {took:?}");
 
-    // A higher connection limit needs a restart, during which another node holds the virtual IP.
-    on.spec(&LBS, &[1, 2], "max_connections = 9000");
-    on.at.plan().run.prints("restart HAProxy on lb2");
-    noticed_briefly(&on, &load, "more connections");
+        let load = Load::start(on.to(), &on.trust);
+        load.runs_on();
+        changes_are_not_noticed(&on, &load);
+        sends_nothing_invalid(&on, &load);
+        repair_of_edited_files(&on, &load);
+        imports_after_lost_state(&on);
 
-    // A third node replaces the holder.
-    let (holder, _) = on.settled_on(&[0, 1]);
-    let stays = LBS.iter().find(|it| it.1 != holder).copied().unwrap();
-    on.spec(&[stays, ("lb3", 2)], &[1, 2], "max_connections = 9000");
-    on.at.plan().run.prints(&format!("remove the load balancer from {}", LBS[holder].0));
-    noticed_briefly(&on, &load, "a node is replaced");
-    on.settled_on(&[stays.1, 2]);
-    on.is_bare(holder);
+        // A higher connection limit needs a restart, during which another node holds the virtual IP.
+        on.spec(&LBS, &[1, 2], "max_connections = 9000");
+        on.at.plan().run.prints("restart HAProxy on lb2");
+        noticed_briefly(&on, &load, "more connections");
 
-    // The new holder keeps its key, and moves to the host that is now free.
-    let nodes = [(stays.0, holder), ("lb3", 2)];
-    on.spec(&nodes, &[1, 2], "max_connections = 9000");
-    on.at.plan().run.prints(&format!("stop keepalived on the former host of {}", stays.0));
-    noticed_briefly(&on, &load, "a node moves");
-    on.settled_on(&[holder, 2]);
-    on.is_bare(stays.1);
-    drop(load);
+        // A third node replaces the holder.
+        let (holder, _) = on.settled_on(&[0, 1]);
+        let stays = LBS.iter().find(|it| it.1 != holder).copied().unwrap();
+        on.spec(&[stays, ("lb3", 2)], &[1, 2], "max_connections = 9000");
+        on.at.plan().run.prints(&format!("remove the load balancer from {}", LBS[holder].0));
+        noticed_briefly(&on, &load, "a node is replaced");
+        on.settled_on(&[stays.1, 2]);
+        on.is_bare(holder);
 
-    the_address_changes(&on, &nodes);
-    on.at.destroy();
-    for host in [0, 1, 2] {
-        on.is_bare(host);
+        // The new holder keeps its key, and moves to the host that is now free.
+        let nodes = [(stays.0, holder), ("lb3", 2)];
+        on.spec(&nodes, &[1, 2], "max_connections = 9000");
+        on.at.plan().run.prints(&format!("stop keepalived on the former host of {}", stays.0));
+        noticed_briefly(&on, &load, "a node moves");
+        on.settled_on(&[holder, 2]);
+        on.is_bare(stays.1);
+        drop(load);
+
+        the_address_changes(&on, &nodes);
+        on.at.destroy();
+        for host in [0, 1, 2] {
+            on.is_bare(host);
+        }
+        assert_eq!(on.answers(), None);
     }
-    assert_eq!(on.answers(), None);
 }
 
 fn keeps_foreign_files(on: &Front) {

@@ -88,55 +88,58 @@ fn moves_address_when_either_interface_fails() {
     assert_eq!(holders(on), [third]);
 }
 
-#[test]
-#[ignore = "a minute: run by `make soak`"]
-fn updates_release_without_second_holder() {
-    let Some(mut on) = front(2) else { return };
-    let release = Release::build(release::last());
-    on.at.use_provider(release.provider(), release.agents());
-    on.at.run(&["init"]).succeeds();
-    on.at.apply();
-    let holder = settled(&on, None);
-    on.at.use_provider(&paths::built(), std::env::var_os("HA_AGENT_DIRECTORY").unwrap().into());
-    on.at.run(&["init"]).succeeds();
+mod soak {
+    use super::*;
 
-    let standby = (holder + 1) % NODES.len();
-    let config = || on.lab.ssh(holder, "cat /etc/balancer-api/keepalived.conf");
-    scope(|scope| {
-        let update = scope.spawn(|| {
-            // This standby keeps running, but cannot be updated.
-            inside(&on, standby, "nft 'table ip wall { chain input { type filter hook input priority 0; tcp dport 22 reject; }; }'");
-            on.at.run(&["apply", "-auto-approve"]);
-            assert!(config().contains("interface host1"));
-            inside(&on, standby, "nft delete table ip wall");
+    #[test]
+    fn updates_release_without_second_holder() {
+        let Some(mut on) = front(2) else { return };
+        let release = Release::build(release::last());
+        on.at.use_provider(release.provider(), release.agents());
+        on.at.run(&["init"]).succeeds();
+        on.at.apply();
+        let holder = settled(&on, None);
+        on.at.use_provider(&paths::built(), std::env::var_os("HA_AGENT_DIRECTORY").unwrap().into());
+        on.at.run(&["init"]).succeeds();
 
-            // The update is killed before it reaches the holder. Then both standbys start their units, as they would after a reboot.
-            on.lab.ssh(standby, "systemctl stop keepalived-api");
-            let running = during(&on.at, &format!("write the configuration on {}", NODES[holder].0));
-            kill_provider(&running);
-            running.end();
-            for host in (0..NODES.len()).filter(|host| *host != holder) {
-                on.lab.ssh(host, "grep track_interface /etc/balancer-api/keepalived.conf");
-                on.lab.ssh(host, "systemctl start multi-user.target");
+        let standby = (holder + 1) % NODES.len();
+        let config = || on.lab.ssh(holder, "cat /etc/balancer-api/keepalived.conf");
+        scope(|scope| {
+            let update = scope.spawn(|| {
+                // This standby keeps running, but cannot be updated.
+                inside(&on, standby, "nft 'table ip wall { chain input { type filter hook input priority 0; tcp dport 22 reject; }; }'");
+                on.at.run(&["apply", "-auto-approve"]);
+                assert!(config().contains("interface host1"));
+                inside(&on, standby, "nft delete table ip wall");
+
+                // The update is killed before it reaches the holder. Then both standbys start their units, as they would after a reboot.
+                on.lab.ssh(standby, "systemctl stop keepalived-api");
+                let running = during(&on.at, &format!("write the configuration on {}", NODES[holder].0));
+                kill_provider(&running);
+                running.end();
+                for host in (0..NODES.len()).filter(|host| *host != holder) {
+                    on.lab.ssh(host, "grep track_interface /etc/balancer-api/keepalived.conf");
+                    on.lab.ssh(host, "systemctl start multi-user.target");
+                }
+                sleep(FAILOVER);
+
+                on.apply_until_clean("update");
+                sleep(Duration::from_secs(3));
+            });
+            let mut held = Instant::now();
+            while !update.is_finished() {
+                // The holder drops the address for a moment when its VRRP moves.
+                match holders(&on)[..] {
+                    [] => assert!(held.elapsed() < FAILOVER),
+                    [_] => held = Instant::now(),
+                    ref several => panic!("{several:?} hold the address"),
+                }
+                sleep(Duration::from_millis(50));
             }
-            sleep(FAILOVER);
-
-            on.apply_until_clean("update");
-            sleep(Duration::from_secs(3));
         });
-        let mut held = Instant::now();
-        while !update.is_finished() {
-            // The holder drops the address for a moment when its VRRP moves.
-            match holders(&on)[..] {
-                [] => assert!(held.elapsed() < FAILOVER),
-                [_] => held = Instant::now(),
-                ref several => panic!("{several:?} hold the address"),
-            }
-            sleep(Duration::from_millis(50));
-        }
-    });
-    assert!(config().contains("track_interface"));
-    assert_eq!(holders(&on), [holder]);
-    on.lab.unplug(holder);
-    settled(&on, Some(holder));
+        assert!(config().contains("track_interface"));
+        assert_eq!(holders(&on), [holder]);
+        on.lab.unplug(holder);
+        settled(&on, Some(holder));
+    }
 }

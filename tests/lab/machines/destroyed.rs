@@ -4,9 +4,10 @@ use std::fmt::Write as _;
 use std::fs;
 
 use harness::engine::Engine;
-use harness::lab::cluster::{Cluster, UNPROTECTED, VERSION as ETCD, Written};
-use harness::lab::control_plane::{ControlPlaneEnv, VERSION};
+use harness::lab::cluster::{Cluster, UNPROTECTED, Written};
+use harness::lab::control_plane::ControlPlaneEnv;
 use harness::lab::program::run;
+use harness::versions::{ETCD, KUBERNETES};
 use testkit::sequences::IDENTITY;
 
 use super::provisioners::{MACHINES, with_machines};
@@ -75,76 +76,6 @@ fn assert_serves_fruit(on: &Cluster, hosts: [usize; 3], fruit: &str) {
 }
 
 #[test]
-#[ignore = "minutes: run by `make soak`"]
-fn replaces_all_machines_only_with_snapshot_that_stays() {
-    let Some(on) = &Cluster::new(Engine::Terraform, 3) else { return };
-    with_machines(on, || {
-        configure(on, &machines(on, "a01 b11 c21"), "");
-        on.at.apply();
-        on.etcdctl(0, &["put", "fruit", "apple"]);
-        let copy = back_up(on);
-        let new = machines(on, "a02 b12 c22");
-        configure(on, &new, "generation = 1, directory = \"/srv/etcd\"");
-        on.at.plan_fails().prints("The snapshot to restore would be destroyed");
-        for (source, cause) in [
-            ("from = \"survivor\"", "no member would be left to restore from"),
-            ("file = \"missing.db\"", "No such file"),
-        ] {
-            configure(on, &new, &format!("generation = 1, {source}"));
-            on.at.plan_fails().prints(LOSES_QUORUM).prints(cause);
-        }
-        configure(on, &new, &format!("generation = 1, file = {copy:?}"));
-        on.at.run(&["plan", "-out=saved"]).succeeds();
-        on.at.run(&["apply", "saved"]).succeeds();
-        assert_serves_fruit(on, [0, 1, 2], "apple");
-    });
-}
-
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn removes_majority_only_with_restore() {
-    let Some(on) = &Cluster::new(Engine::Tofu, 5) else { return };
-    with_machines(on, || {
-        configure(on, &machines(on, "a01 b11 c21"), "");
-        on.at.apply();
-        on.etcdctl(0, &["put", "fruit", "apple"]);
-        let new = machines(on, "a01 d31 e41");
-        configure(on, &new, "");
-        on.at.plan_fails().prints(LOSES_QUORUM).prints("may destroy the machines of b, c");
-        configure(on, &new, "generation = 1, from = \"survivor\"");
-        on.at.apply();
-        assert_serves_fruit(on, [0, 3, 4], "apple");
-    });
-}
-
-/// With `create_before_destroy`, Terraform updates the cluster while the old machine still runs.
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn keeps_old_machine_with_create_before_destroy() {
-    let Some(on) = &Cluster::new(Engine::Terraform, 5) else { return };
-    let lifecycle = "for_each = local.machines\n  lifecycle { create_before_destroy = true }";
-    let machines = |entries| machines(on, entries).replace("for_each = local.machines", lifecycle);
-    let assert_order = |run: harness::run::Run| {
-        let position = |text| run.text.find(text).unwrap_or_else(|| panic!("{}", run.text));
-        let updated = position("ha_etcd_cluster.this: Modifications complete");
-        assert!(updated < position("Destroying..."), "{}", run.text);
-    };
-    with_machines(on, || {
-        configure(on, &machines("a01 b11 c21"), "");
-        on.at.apply();
-        on.etcdctl(0, &["put", "fruit", "apple"]);
-        for entries in ["a01 b31 c21", "a01 b31 d41"] {
-            configure(on, &machines(entries), "");
-            assert_order(on.at.apply());
-        }
-        assert_serves_fruit(on, [0, 3, 4], "apple");
-        // The provider cannot see the setting.
-        configure(on, &machines("a01 b11 d21"), "");
-        on.at.plan_fails().prints(LOSES_QUORUM);
-    });
-}
-
-#[test]
 fn keeps_member_whose_volume_moves() {
     let Some(on) = &Cluster::new(Engine::Tofu, 3) else { return };
     let configure = |id: &str| {
@@ -185,7 +116,7 @@ resource "ha_etcd_cluster" "this" {{
 }}
 resource "ha_control_plane" "this" {{
   name                = "prod"
-  version             = "{VERSION}"
+  version             = "{KUBERNETES}"
   endpoint            = "{address}:6443"
   etcd                = ha_etcd_cluster.this.access
   nodes               = {{ for key, it in local.hosts : key => it if key != "e" }}
@@ -201,44 +132,115 @@ resource "ha_kubeconfig_file" "admin" {{
     ));
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn replaces_last_node_only_with_bundle_that_opens() {
-    let Some(env) = ControlPlaneEnv::new(Engine::Terraform, 3) else { return };
-    let on = &env.on;
-    let kubectl = |line: &str| try_kubectl(on, line).unwrap();
-    let save_bundle = |name: &str| {
-        let stored = on.at.stored_of("ha_control_plane", "this").unwrap();
-        fs::write(on.at.path(name), stored["attributes"]["recovery_bundle"].as_str().unwrap())
-            .unwrap();
-    };
-    let with_identity = |identity: &str, arguments: &[&str]| {
-        let mut command = on.at.command(arguments);
-        command.env("HA_RECOVERY_IDENTITY", identity);
-        on.at.output(arguments[0], command)
-    };
-    let rotated = "rotations = { encryption_key = 2 }";
-    let recover = |bundle: &str| format!("{rotated}\n  recover_from = file({bundle:?})");
-    with_machines(on, || {
-        configure_control_plane(on, "e01 a11", "");
-        on.at.apply();
-        save_bundle("outdated");
-        configure_control_plane(on, "e01 a11", rotated);
-        on.at.apply();
-        save_bundle("latest");
-        kubectl("create secret generic fruit --from-literal=name=apple");
+mod soak {
+    use super::*;
 
-        configure_control_plane(on, "e01 a12", &recover("latest"));
-        with_identity(OTHER_IDENTITY, &["plan"]).fails().prints("recovery_identity");
-        configure_control_plane(on, "e01 a12", &recover("outdated"));
-        with_identity(IDENTITY, &["plan"])
-            .fails()
-            .prints("sealed before `rotations.encryption_key`");
-        configure_control_plane(on, "e01 z21", rotated);
-        on.at.plan_fails().prints("would lose the control plane's keys");
+    #[test]
+    fn replaces_all_machines_only_with_snapshot_that_stays() {
+        let Some(on) = &Cluster::new(Engine::Terraform, 3) else { return };
+        with_machines(on, || {
+            configure(on, &machines(on, "a01 b11 c21"), "");
+            on.at.apply();
+            on.etcdctl(0, &["put", "fruit", "apple"]);
+            let copy = back_up(on);
+            let new = machines(on, "a02 b12 c22");
+            configure(on, &new, "generation = 1, directory = \"/srv/etcd\"");
+            on.at.plan_fails().prints("The snapshot to restore would be destroyed");
+            for (source, cause) in [
+                ("from = \"survivor\"", "no member would be left to restore from"),
+                ("file = \"missing.db\"", "No such file"),
+            ] {
+                configure(on, &new, &format!("generation = 1, {source}"));
+                on.at.plan_fails().prints(LOSES_QUORUM).prints(cause);
+            }
+            configure(on, &new, &format!("generation = 1, file = {copy:?}"));
+            on.at.run(&["plan", "-out=saved"]).succeeds();
+            on.at.run(&["apply", "saved"]).succeeds();
+            assert_serves_fruit(on, [0, 1, 2], "apple");
+        });
+    }
 
-        configure_control_plane(on, "e01 a12", &recover("latest"));
-        with_identity(IDENTITY, &["apply", "-auto-approve"]).succeeds();
-        assert_eq!(kubectl("get secret fruit -o jsonpath={.data.name}"), "YXBwbGU=");
-    });
+    #[test]
+    fn removes_majority_only_with_restore() {
+        let Some(on) = &Cluster::new(Engine::Tofu, 5) else { return };
+        with_machines(on, || {
+            configure(on, &machines(on, "a01 b11 c21"), "");
+            on.at.apply();
+            on.etcdctl(0, &["put", "fruit", "apple"]);
+            let new = machines(on, "a01 d31 e41");
+            configure(on, &new, "");
+            on.at.plan_fails().prints(LOSES_QUORUM).prints("may destroy the machines of b, c");
+            configure(on, &new, "generation = 1, from = \"survivor\"");
+            on.at.apply();
+            assert_serves_fruit(on, [0, 3, 4], "apple");
+        });
+    }
+
+    /// With `create_before_destroy`, Terraform updates the cluster while the old machine still runs.
+    #[test]
+    fn keeps_old_machine_with_create_before_destroy() {
+        let Some(on) = &Cluster::new(Engine::Terraform, 5) else { return };
+        let lifecycle = "for_each = local.machines\n  lifecycle { create_before_destroy = true }";
+        let machines =
+            |entries| machines(on, entries).replace("for_each = local.machines", lifecycle);
+        let assert_order = |run: harness::run::Run| {
+            let position = |text| run.text.find(text).unwrap_or_else(|| panic!("{}", run.text));
+            let updated = position("ha_etcd_cluster.this: Modifications complete");
+            assert!(updated < position("Destroying..."), "{}", run.text);
+        };
+        with_machines(on, || {
+            configure(on, &machines("a01 b11 c21"), "");
+            on.at.apply();
+            on.etcdctl(0, &["put", "fruit", "apple"]);
+            for entries in ["a01 b31 c21", "a01 b31 d41"] {
+                configure(on, &machines(entries), "");
+                assert_order(on.at.apply());
+            }
+            assert_serves_fruit(on, [0, 3, 4], "apple");
+            // The provider cannot see the setting.
+            configure(on, &machines("a01 b11 d21"), "");
+            on.at.plan_fails().prints(LOSES_QUORUM);
+        });
+    }
+
+    #[test]
+    fn replaces_last_node_only_with_bundle_that_opens() {
+        let Some(env) = ControlPlaneEnv::new(Engine::Terraform, 3) else { return };
+        let on = &env.on;
+        let kubectl = |line: &str| try_kubectl(on, line).unwrap();
+        let save_bundle = |name: &str| {
+            let stored = on.at.stored_of("ha_control_plane", "this").unwrap();
+            fs::write(on.at.path(name), stored["attributes"]["recovery_bundle"].as_str().unwrap())
+                .unwrap();
+        };
+        let with_identity = |identity: &str, arguments: &[&str]| {
+            let mut command = on.at.command(arguments);
+            command.env("HA_RECOVERY_IDENTITY", identity);
+            on.at.output(arguments[0], command)
+        };
+        let rotated = "rotations = { encryption_key = 2 }";
+        let recover = |bundle: &str| format!("{rotated}\n  recover_from = file({bundle:?})");
+        with_machines(on, || {
+            configure_control_plane(on, "e01 a11", "");
+            on.at.apply();
+            save_bundle("outdated");
+            configure_control_plane(on, "e01 a11", rotated);
+            on.at.apply();
+            save_bundle("latest");
+            kubectl("create secret generic fruit --from-literal=name=apple");
+
+            configure_control_plane(on, "e01 a12", &recover("latest"));
+            with_identity(OTHER_IDENTITY, &["plan"]).fails().prints("recovery_identity");
+            configure_control_plane(on, "e01 a12", &recover("outdated"));
+            with_identity(IDENTITY, &["plan"])
+                .fails()
+                .prints("sealed before `rotations.encryption_key`");
+            configure_control_plane(on, "e01 z21", rotated);
+            on.at.plan_fails().prints("would lose the control plane's keys");
+
+            configure_control_plane(on, "e01 a12", &recover("latest"));
+            with_identity(IDENTITY, &["apply", "-auto-approve"]).succeeds();
+            assert_eq!(kubectl("get secret fruit -o jsonpath={.data.name}"), "YXBwbGU=");
+        });
+    }
 }

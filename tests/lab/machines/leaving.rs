@@ -5,11 +5,11 @@ use std::fs;
 
 use harness::engine::Engine;
 use harness::lab::clients::Clients;
-use harness::lab::cluster::{Cluster, UNPROTECTED, VERSION as ETCD};
-use harness::lab::control_plane::VERSION;
+use harness::lab::cluster::{Cluster, UNPROTECTED};
 use harness::lab::nodes::pool;
 use harness::lab::stacked::Stacked;
 use harness::paths;
+use harness::versions::{ETCD, KUBERNETES};
 
 use super::provisioners::{MACHINES, with_machines};
 use crate::etcd::client::Client;
@@ -163,30 +163,6 @@ fn protects_quorum_behind_bastion(on: &Cluster) {
     at.destroy();
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn protects_quorum_in_terraform() {
-    protects_quorum(Engine::Terraform);
-}
-
-/// The soak runs this test with a later Terraform than the others.
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn protects_quorum_in_terraform_with_actions() {
-    if !Engine::Terraform.knows_actions() {
-        return harness::skipped::record_or_fail_in_ci(
-            "this test needs Terraform 1.14; `scripts/tools/engine terraform actions` installs one",
-        );
-    }
-    protects_quorum(Engine::Terraform);
-}
-
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn protects_quorum_in_tofu() {
-    protects_quorum(Engine::Tofu);
-}
-
 /// Configures the module on the machines a, b and c, each in its own zone if `has_zones`, with the workers d and e.
 fn configure_module(on: &Cluster, has_zones: bool) {
     let machines = machines(on, &[1; 5]);
@@ -206,7 +182,7 @@ module "cluster" {{
 
   name               = "prod"
   etcd_version       = "{ETCD}"
-  kubernetes_version = "{VERSION}"
+  kubernetes_version = "{KUBERNETES}"
   endpoint           = "{virtual_ip}:6443"
 
   hosts               = {{ for key in ["a", "b", "c"] : key => local.hosts[key] }}
@@ -253,58 +229,83 @@ fn let_first_host_lead(on: &Stacked) {
     }
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn replaces_leader_and_worker_under_clients() {
-    let Some(on) = &Stacked::with_nodes(Engine::Terraform, 5) else { return };
-    let cluster = &on.env.control_plane.on;
-    let at = on.at();
-    let replace = |key: &str| {
-        at.run(&["plan", "-out=saved", &format!("-replace=terraform_data.machine[{key:?}]")])
-            .succeeds();
-        at.run(&["apply", "saved"]).succeeds();
-    };
-    with_machines(cluster, || {
-        configure_module(cluster, false);
-        at.run(&["init"]).succeeds();
-        at.apply();
-        on.install_pod_network();
-        let application = paths::repository().join("examples/cluster/charts/hello/templates");
-        on.kubectl(&format!("apply -f {}", application.display())).unwrap();
-        on.until_kubectl("get deployment hello", |state| state.contains("2/2"));
+mod soak {
+    use super::*;
 
-        let processes = || {
-            on.lab().ssh(0, "systemctl show -p MainPID etcd-prod kube-apiserver-prod haproxy-prod")
-                + &on.lab().ssh(3, "pgrep -x kubelet")
+    #[test]
+    fn protects_quorum_in_terraform() {
+        protects_quorum(Engine::Terraform);
+    }
+
+    /// The soak runs this test with a later Terraform than the others.
+    #[test]
+    fn protects_quorum_in_terraform_with_actions() {
+        if !Engine::Terraform.knows_actions() {
+            return harness::skipped::record_or_fail_in_ci(
+                "this test needs Terraform 1.14; `scripts/tools/engine terraform prebuilt` installs one",
+            );
+        }
+        protects_quorum(Engine::Terraform);
+    }
+
+    #[test]
+    fn protects_quorum_in_tofu() {
+        protects_quorum(Engine::Tofu);
+    }
+
+    #[test]
+    fn replaces_leader_and_worker_under_clients() {
+        let Some(on) = &Stacked::with_nodes(Engine::Terraform, 5) else { return };
+        let cluster = &on.env.control_plane.on;
+        let at = on.at();
+        let replace = |key: &str| {
+            at.run(&["plan", "-out=saved", &format!("-replace=terraform_data.machine[{key:?}]")])
+                .succeeds();
+            at.run(&["apply", "saved"]).succeeds();
         };
-        let before = processes();
-        configure_module(cluster, true);
-        at.apply_until_clean().prints("tolerates_zone_failure = true").never_prints("drain d");
-        assert_eq!(processes(), before);
-        assert!(
-            on.kubectl("get nodes -l topology.kubernetes.io/zone=zone-d")
-                .unwrap()
-                .contains("Ready")
-        );
+        with_machines(cluster, || {
+            configure_module(cluster, false);
+            at.run(&["init"]).succeeds();
+            at.apply();
+            on.install_pod_network();
+            let application = paths::repository().join("examples/cluster/charts/hello/templates");
+            on.kubectl(&format!("apply -f {}", application.display())).unwrap();
+            on.until_kubectl("get deployment hello", |state| state.contains("2/2"));
 
-        let_first_host_lead(on);
-        let mut clients = Clients::start_slowly(&at.path("kubeconfig"));
-        clients.lap();
-        replace("a");
-        clients.await_progress();
-        assert_undisturbed("the leader", &clients.lap());
+            let processes = || {
+                on.lab()
+                    .ssh(0, "systemctl show -p MainPID etcd-prod kube-apiserver-prod haproxy-prod")
+                    + &on.lab().ssh(3, "pgrep -x kubelet")
+            };
+            let before = processes();
+            configure_module(cluster, true);
+            at.apply_until_clean().prints("tolerates_zone_failure = true").never_prints("drain d");
+            assert_eq!(processes(), before);
+            assert!(
+                on.kubectl("get nodes -l topology.kubernetes.io/zone=zone-d")
+                    .unwrap()
+                    .contains("Ready")
+            );
 
-        serves_during(on.lab(), 4, || replace("d"));
-        clients.await_progress();
-        assert_undisturbed("a worker", &clients.lap());
-        clients.stop();
-        on.until_kubectl("get nodes", |nodes| nodes.matches(" Ready ").count() == 2);
-        at.plan_is_empty();
-        at.status().succeeds();
+            let_first_host_lead(on);
+            let mut clients = Clients::start_slowly(&at.path("kubeconfig"));
+            clients.lap();
+            replace("a");
+            clients.await_progress();
+            assert_undisturbed("the leader", &clients.lap());
 
-        on.lab().cut_power(1);
-        eprintln!("{}", at.status().exits_with(1).prints("the zone zone-b is down").text);
-        on.lab().start(1);
-        at.destroy();
-    });
+            serves_during(on.lab(), 4, || replace("d"));
+            clients.await_progress();
+            assert_undisturbed("a worker", &clients.lap());
+            clients.stop();
+            on.until_kubectl("get nodes", |nodes| nodes.matches(" Ready ").count() == 2);
+            at.plan_is_empty();
+            at.status().succeeds();
+
+            on.lab().cut_power(1);
+            eprintln!("{}", at.status().exits_with(1).prints("the zone zone-b is down").text);
+            on.lab().start(1);
+            at.destroy();
+        });
+    }
 }

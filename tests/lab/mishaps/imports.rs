@@ -78,12 +78,15 @@ fn imports_into_module() {
     imports_in_any_order(&on, 3);
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn imports_into_module_with_nodes_and_backup() {
-    for engine in [Engine::Terraform, Engine::Tofu] {
-        let Some(on) = &Stacked::with_nodes(engine, 3) else { return };
-        configure(on, &format!("{BACKUP}\n{}", worker(on)));
-        imports_in_any_order(on, 5);
+mod soak {
+    use super::*;
+
+    #[test]
+    fn imports_into_module_with_nodes_and_backup() {
+        for engine in [Engine::Terraform, Engine::Tofu] {
+            let Some(on) = &Stacked::with_nodes(engine, 3) else { return };
+            configure(on, &format!("{BACKUP}\n{}", worker(on)));
+            imports_in_any_order(on, 5);
+        }
     }
 }

@@ -55,50 +55,54 @@ fn destroys_unfinished_control_plane() {
     on.lab().ssh(1, "ls /etc/kubernetes-prod.aside-*/pki/ca/ca.key");
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn removes_unfinished_create_of_each_type() {
-    let Some(on) = &Stacked::with_nodes(Engine::Tofu, 3) else { return };
-    configure(on, "");
-    let preinstall = "-target=module.control_plane.ha_preinstall.control_plane";
-    on.at().run(&["apply", "-auto-approve", preinstall]).succeeds();
-    kill_apply_at(on, "start the initial members");
-    on.at()
-        .destroy()
-        .prints(r#"The unfinished etcd cluster "prod" is still on its hosts"#)
-        .prints("' abandon ");
-    abandon(on, "etcd cluster", &[]);
-    assert_bare(on);
+mod soak {
+    use super::*;
 
-    kill_apply_at(on, "start keepalived");
-    on.at().destroy().prints(r#"The unfinished load balancer "prod" was removed too"#);
-    assert_bare(on);
+    #[test]
+    fn removes_unfinished_create_of_each_type() {
+        let Some(on) = &Stacked::with_nodes(Engine::Tofu, 3) else { return };
+        configure(on, "");
+        let preinstall = "-target=module.control_plane.ha_preinstall.control_plane";
+        on.at().run(&["apply", "-auto-approve", preinstall]).succeeds();
+        kill_apply_at(on, "start the initial members");
+        on.at()
+            .destroy()
+            .prints(r#"The unfinished etcd cluster "prod" is still on its hosts"#)
+            .prints("' abandon ");
+        abandon(on, "etcd cluster", &[]);
+        assert_bare(on);
 
-    on.at().apply();
-    on.at().subcommand(&["abandon"]).succeeds().prints("No unfinished create");
-    configure(on, BACKUP);
-    kill_apply_at(on, "write the backup settings");
-    abandon(on, "backup", &[]);
-    kill_apply_at(on, "write the backup settings");
-    configure(on, &worker(on));
-    kill_apply_at(on, "start the kubelet");
-    on.at().destroy().prints("The unfinished backup").prints("The unfinished node pool");
-    assert_bare(on);
-}
+        kill_apply_at(on, "start keepalived");
+        on.at().destroy().prints(r#"The unfinished load balancer "prod" was removed too"#);
+        assert_bare(on);
 
-#[test]
-#[ignore = "a minute: run by `make soak`"]
-fn abandons_protected_create_without_lost_host() {
-    let Some(lab) = Lab::with_hosts(3) else { return };
-    let on = &Stacked::on(lab, Engine::Tofu);
-    on.configure(&[0, 1, 2], &[], r#"on_destroy = "purge""#);
-    on.set("deletion_protection = true");
-    kill_apply_at(on, "start the initial members");
-    on.lab()
-        .ssh(0, "timeout 30 sh -c 'until [ -d /var/lib/etcd/prod/member ]; do sleep 0.1; done'");
-    on.lab().cut_power(2);
-    let id = &listed_id(on, "etcd cluster");
-    on.at().subcommand(&["abandon", id]).fails().prints("`--lost NAME`");
-    abandon(on, "etcd cluster", &["--lost", "h2"]);
-    on.lab().ssh(0, "! pgrep -x etcd && ls /var/lib/etcd/prod.aside-*/member");
+        on.at().apply();
+        on.at().subcommand(&["abandon"]).succeeds().prints("No unfinished create");
+        configure(on, BACKUP);
+        kill_apply_at(on, "write the backup settings");
+        abandon(on, "backup", &[]);
+        kill_apply_at(on, "write the backup settings");
+        configure(on, &worker(on));
+        kill_apply_at(on, "start the kubelet");
+        on.at().destroy().prints("The unfinished backup").prints("The unfinished node pool");
+        assert_bare(on);
+    }
+
+    #[test]
+    fn abandons_protected_create_without_lost_host() {
+        let Some(lab) = Lab::with_hosts(3) else { return };
+        let on = &Stacked::on(lab, Engine::Tofu);
+        on.configure(&[0, 1, 2], &[], r#"on_destroy = "purge""#);
+        on.set("deletion_protection = true");
+        kill_apply_at(on, "start the initial members");
+        on.lab().ssh(
+            0,
+            "timeout 30 sh -c 'until [ -d /var/lib/etcd/prod/member ]; do sleep 0.1; done'",
+        );
+        on.lab().cut_power(2);
+        let id = &listed_id(on, "etcd cluster");
+        on.at().subcommand(&["abandon", id]).fails().prints("`--lost NAME`");
+        abandon(on, "etcd cluster", &["--lost", "h2"]);
+        on.lab().ssh(0, "! pgrep -x etcd && ls /var/lib/etcd/prod.aside-*/member");
+    }
 }

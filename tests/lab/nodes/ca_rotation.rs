@@ -49,20 +49,26 @@ fn applies_under_load(env: &mut NodesEnv<'_>, variable: &'static str, value: &st
     );
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn rotates_cas_under_load() {
-    let Some(on) = hosts(Engine::Terraform, 5) else { return };
-    let mut env = NodesEnv::new(&on, &[("a", 0), ("b", 1), ("c", 2)], &[("w1", 3), ("w2", 4)]);
-    env.example().apply_until_clean();
-    applies_under_load(&mut env, "key_generation", "2");
+mod soak {
+    use super::*;
 
-    // A drain does not restart DaemonSet pods.
-    assert_eq!(previous_ca_users(&env).to_string().matches("pod kube-system/flannel-").count(), 5);
-    env.kubectl("-n kube-system delete pods -l app=flannel");
-    env.kubectl("-n kube-system rollout status daemonset/kube-proxy --timeout=3m");
-    assert_eq!(previous_ca_users(&env), json!([]));
+    #[test]
+    fn rotates_cas_under_load() {
+        let Some(on) = hosts(Engine::Terraform, 5) else { return };
+        let mut env = NodesEnv::new(&on, &[("a", 0), ("b", 1), ("c", 2)], &[("w1", 3), ("w2", 4)]);
+        env.example().apply_until_clean();
+        applies_under_load(&mut env, "key_generation", "2");
 
-    applies_under_load(&mut env, "trust_previous_ca", "false");
-    env.run_client("w1");
+        // A drain does not restart DaemonSet pods.
+        assert_eq!(
+            previous_ca_users(&env).to_string().matches("pod kube-system/flannel-").count(),
+            5
+        );
+        env.kubectl("-n kube-system delete pods -l app=flannel");
+        env.kubectl("-n kube-system rollout status daemonset/kube-proxy --timeout=3m");
+        assert_eq!(previous_ca_users(&env), json!([]));
+
+        applies_under_load(&mut env, "trust_previous_ca", "false");
+        env.run_client("w1");
+    }
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Instant;
 
 use harness::engine::Engine;
-use harness::lab::control_plane::{PREVIOUS, VERSION};
+use harness::versions::{KUBERNETES, KUBERNETES_PREVIOUS_MINOR};
 use serde_json::json;
 
 use super::{LIMIT, NodesEnv, hosts, join, webhook};
@@ -63,94 +63,6 @@ fn names_file_that_stops_forwarding(env: &mut NodesEnv<'_>) {
 }
 
 #[test]
-#[ignore = "minutes: run by `make soak`"]
-fn upgrades_and_replaces_nodes() {
-    let Some(on) = hosts(Engine::Terraform, 5) else { return };
-    let (lab, mut env) =
-        (on.lab(), NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2), ("w3", 3)]));
-    env.use_version(PREVIOUS);
-    lab.ssh(3, "echo '/swap file 1 0 -2' >>/run/swaps");
-    env.apply_fails("w3 cannot be a node: swap is enabled");
-    lab.ssh(3, "echo Filename >/run/swaps");
-    env.example().apply_until_clean();
-    imports(&mut env);
-
-    env.pool["version"] = VERSION.into();
-    env.apply_fails("kubelet 1.37.3 is not compatible with control plane version 1.36.3");
-    env.use_version(VERSION);
-    env.use_runtime_releases();
-    env.serves_during(0, |example| {
-        let running = during_command(
-            &on.control_plane.on.at,
-            example.command_on_state("apply", &["-auto-approve"]),
-            "drain w1",
-        );
-        kill_provider(&running);
-        assert!(!running.end_within(LIMIT).status.success());
-        example.apply_until_clean();
-    });
-    assert_eq!(env.kubectl("get nodes").matches(VERSION).count(), 4);
-    lab.ssh(1, "pgrep -f '^/usr/local/lib/ha/containerd/'");
-
-    let dead = env.kubectl("get pods -l app=hello -o jsonpath={.items[0].spec.nodeName}");
-    let mut nodes = [("w1", 1), ("w2", 2), ("w3", 3)];
-    let host = std::mem::replace(&mut nodes.iter_mut().find(|it| it.0 == dead).unwrap().1, 4);
-    lab.cut_power(host);
-    env.until("get pods -l app=hello", "Terminating");
-    env.until("get deployment hello", "2/2");
-    env.example()
-        .run_on_state("plan", &[])
-        .succeeds()
-        .prints("is not Ready, so Kubernetes reschedules its pods");
-    env.nodes(&nodes);
-    env.example().apply_until_clean().prints("still has its kubelet");
-    env.until(&format!("get node {dead} -o wide"), lab.address(4));
-
-    lab.rebuild(host);
-    join::joins_by_kubeadm(&mut env, host);
-    env.nodes(&[&nodes[..], &[("w4", host)]].concat());
-    env.apply_fails("w4 cannot be a node: the host already has a kubelet.service");
-}
-
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn maintains_one_host_at_a_time() {
-    let Some(on) = hosts(Engine::Tofu, 5) else { return };
-    let (lab, all) = (on.lab(), [0, 1, 2, 3, 4]);
-    let mut env = NodesEnv::new(&on, &[("a", 0), ("b", 1), ("c", 2)], &[("w1", 3), ("w2", 4)]);
-    let script =
-        "! pgrep -x 'etcd|kube-apiserver|sample' &&\n! cat /broken && date +%s >>\"/root/$0\"";
-    let maintenance = |round: &str| {
-        json!({ "triggers": { "round": round }, "command": ["sh", "-c", script, "ran"], "reboot": true }).to_string()
-    };
-    env.example.variables.insert("maintenance", maintenance("1"));
-    env.example().apply_until_clean();
-    let before = all.map(|it| lab.boot_id(it));
-
-    // If the unit of the command cannot be written, the error names it, and no service stops.
-    let unit = "/run/systemd/system/ha-maintenance.service";
-    let etcd = lab.ssh(0, &format!("mkdir {unit} && pgrep -x etcd"));
-    env.example.variables.insert("maintenance", maintenance("2"));
-    env.apply_fails(unit);
-    assert_eq!(lab.ssh(0, &format!("rmdir {unit} && pgrep -x etcd")), etcd);
-
-    // A host that refuses to reboot gets its services back.
-    lab.ssh(0, "systemctl mask reboot.target");
-    env.apply_fails("Call to Reboot failed");
-    lab.ssh(0, "systemctl unmask reboot.target && rm /root/ran");
-    lab.ssh(0, "systemctl is-active etcd-cluster");
-
-    lab.ssh(1, "echo disk is full >/broken");
-    env.apply_fails("disk is full");
-    lab.ssh(1, "rm /broken && systemctl is-active etcd-cluster");
-    env.serves_during(0, |example| drop(example.apply_until_clean()));
-    let ran =
-        all.map(|it| lab.ssh(it, "cat /root/ran").trim().parse::<u64>().expect("it has run once"));
-    assert!(ran.is_sorted() && all.iter().all(|it| lab.boot_id(*it) != before[*it]), "{ran:?}");
-    assert!(!env.kubectl("get nodes").contains("SchedulingDisabled"));
-}
-
-#[test]
 #[ignore = "the end of `make demo`"]
 fn shows_pod() {
     let Some(on) = hosts(Engine::Tofu, 3) else { return };
@@ -160,6 +72,96 @@ fn shows_pod() {
     env.run_client("w1");
     for line in ["get nodes", "get pods", "exec client -- wget -qO- http://hello/hostname"] {
         eprintln!("$ kubectl {line}\n{}", env.kubectl(line));
+    }
+}
+
+mod soak {
+    use super::*;
+
+    #[test]
+    fn upgrades_and_replaces_nodes() {
+        let Some(on) = hosts(Engine::Terraform, 5) else { return };
+        let (lab, mut env) =
+            (on.lab(), NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2), ("w3", 3)]));
+        env.use_version(KUBERNETES_PREVIOUS_MINOR);
+        lab.ssh(3, "echo '/swap file 1 0 -2' >>/run/swaps");
+        env.apply_fails("w3 cannot be a node: swap is enabled");
+        lab.ssh(3, "echo Filename >/run/swaps");
+        env.example().apply_until_clean();
+        imports(&mut env);
+
+        env.pool["version"] = KUBERNETES.as_str().into();
+        env.apply_fails(&format!("kubelet {KUBERNETES} is not compatible with control plane version {KUBERNETES_PREVIOUS_MINOR}"));
+        env.use_version(KUBERNETES.as_str());
+        env.use_runtime_releases();
+        env.serves_during(0, |example| {
+            let running = during_command(
+                &on.control_plane.on.at,
+                example.command_on_state("apply", &["-auto-approve"]),
+                "drain w1",
+            );
+            kill_provider(&running);
+            assert!(!running.end_within(LIMIT).status.success());
+            example.apply_until_clean();
+        });
+        assert_eq!(env.kubectl("get nodes").matches(KUBERNETES.as_str()).count(), 4);
+        lab.ssh(1, "pgrep -f '^/usr/local/lib/ha/containerd/'");
+
+        let dead = env.kubectl("get pods -l app=hello -o jsonpath={.items[0].spec.nodeName}");
+        let mut nodes = [("w1", 1), ("w2", 2), ("w3", 3)];
+        let host = std::mem::replace(&mut nodes.iter_mut().find(|it| it.0 == dead).unwrap().1, 4);
+        lab.cut_power(host);
+        env.until("get pods -l app=hello", "Terminating");
+        env.until("get deployment hello", "2/2");
+        env.example()
+            .run_on_state("plan", &[])
+            .succeeds()
+            .prints("is not Ready, so Kubernetes reschedules its pods");
+        env.nodes(&nodes);
+        env.example().apply_until_clean().prints("still has its kubelet");
+        env.until(&format!("get node {dead} -o wide"), lab.address(4));
+
+        lab.rebuild(host);
+        join::joins_by_kubeadm(&mut env, host);
+        env.nodes(&[&nodes[..], &[("w4", host)]].concat());
+        env.apply_fails("w4 cannot be a node: the host already has a kubelet.service");
+    }
+
+    #[test]
+    fn maintains_one_host_at_a_time() {
+        let Some(on) = hosts(Engine::Tofu, 5) else { return };
+        let (lab, all) = (on.lab(), [0, 1, 2, 3, 4]);
+        let mut env = NodesEnv::new(&on, &[("a", 0), ("b", 1), ("c", 2)], &[("w1", 3), ("w2", 4)]);
+        let script =
+            "! pgrep -x 'etcd|kube-apiserver|sample' &&\n! cat /broken && date +%s >>\"/root/$0\"";
+        let maintenance = |round: &str| {
+            json!({ "triggers": { "round": round }, "command": ["sh", "-c", script, "ran"], "reboot": true }).to_string()
+        };
+        env.example.variables.insert("maintenance", maintenance("1"));
+        env.example().apply_until_clean();
+        let before = all.map(|it| lab.boot_id(it));
+
+        // If the unit of the command cannot be written, the error names it, and no service stops.
+        let unit = "/run/systemd/system/ha-maintenance.service";
+        let etcd = lab.ssh(0, &format!("mkdir {unit} && pgrep -x etcd"));
+        env.example.variables.insert("maintenance", maintenance("2"));
+        env.apply_fails(unit);
+        assert_eq!(lab.ssh(0, &format!("rmdir {unit} && pgrep -x etcd")), etcd);
+
+        // A host that refuses to reboot gets its services back.
+        lab.ssh(0, "systemctl mask reboot.target");
+        env.apply_fails("Call to Reboot failed");
+        lab.ssh(0, "systemctl unmask reboot.target && rm /root/ran");
+        lab.ssh(0, "systemctl is-active etcd-cluster");
+
+        lab.ssh(1, "echo disk is full >/broken");
+        env.apply_fails("disk is full");
+        lab.ssh(1, "rm /broken && systemctl is-active etcd-cluster");
+        env.serves_during(0, |example| drop(example.apply_until_clean()));
+        let ran = all
+            .map(|it| lab.ssh(it, "cat /root/ran").trim().parse::<u64>().expect("it has run once"));
+        assert!(ran.is_sorted() && all.iter().all(|it| lab.boot_id(*it) != before[*it]), "{ran:?}");
+        assert!(!env.kubectl("get nodes").contains("SchedulingDisabled"));
     }
 }
 

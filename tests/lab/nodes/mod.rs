@@ -21,18 +21,16 @@ use std::time::{Duration, Instant};
 
 use harness::engine::Engine;
 use harness::lab::Lab;
-use harness::lab::control_plane::VERSION;
 use harness::lab::endpoint::EndpointEnv;
 pub(crate) use harness::lab::hold;
 pub(crate) use harness::lab::nodes::{IMAGE, archives, images, pool, try_kubectl};
 use harness::processes::until_within;
 use harness::published::Published;
+use harness::versions::{CNI_PLUGINS, CONTAINERD, KUBERNETES, RUNC};
 use serde_json::{Value, json};
 
 use crate::examples::example;
 
-/// The release of containerd that `scripts/lab/runtime` builds.
-const CONTAINERD: &str = "2.3.4";
 const LIMIT: Duration = Duration::from_mins(3);
 
 /// The example on the hosts of a lab.
@@ -45,7 +43,7 @@ struct NodesEnv<'a> {
 
 pub(crate) fn hosts(engine: Engine, count: usize) -> Option<EndpointEnv> {
     let on = EndpointEnv::on(Lab::with_nodes(count)?, engine);
-    on.control_plane.offer_of("node", VERSION);
+    on.control_plane.offer_of("node", KUBERNETES.as_str());
     let has_helm = on.control_plane.on.at.with_provider("hashicorp/helm");
     has_helm.then_some(on)
 }
@@ -82,8 +80,8 @@ impl<'a> NodesEnv<'a> {
     fn use_runtime_releases(&mut self) {
         self.on.control_plane.offer_output_of("lab/runtime", &[]);
         self.pool["container_runtime"]["version"] = CONTAINERD.into();
-        self.pool["container_runtime"]["runc_version"] = "1.4.3".into();
-        self.pool["container_runtime"]["cni_plugins_version"] = "1.9.1".into();
+        self.pool["container_runtime"]["runc_version"] = RUNC.into();
+        self.pool["container_runtime"]["cni_plugins_version"] = CNI_PLUGINS.into();
     }
 
     #[track_caller]

@@ -51,14 +51,16 @@ fn renames_pool_without_eviction(engine: Engine) {
     at.plan_is_empty();
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn renames_pool_in_terraform() {
-    renames_pool_without_eviction(Engine::Terraform);
-}
+mod soak {
+    use super::*;
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn renames_pool_in_tofu() {
-    renames_pool_without_eviction(Engine::Tofu);
+    #[test]
+    fn renames_pool_in_terraform() {
+        renames_pool_without_eviction(Engine::Terraform);
+    }
+
+    #[test]
+    fn renames_pool_in_tofu() {
+        renames_pool_without_eviction(Engine::Tofu);
+    }
 }

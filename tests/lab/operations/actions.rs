@@ -60,58 +60,61 @@ fn invoke(on: &Stacked, action: &str) -> Run {
     on.at().run(&["apply", "-auto-approve", &format!("-invoke=action.{action}.this")])
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn invokes_each_action() {
-    if !Engine::Terraform.knows_actions() {
-        return harness::skipped::record_or_fail_in_ci(
-            "actions need Terraform 1.14; `scripts/tools/engine terraform actions` installs one",
-        );
-    }
-    let Some(on) = Stacked::new(Engine::Terraform, 3) else { return };
-    let mut it = Operated::new(on, "");
-    fs::write(it.on.at().path("actions.tf"), ACTIONS).unwrap();
-    let before = it.processes("kube-apiserver-prod");
-    let messages = [
-        "stored the snapshot prod.",
-        r#"defragment the etcd cluster "prod" on h1"#,
-        r#"restart the control plane "prod" on h1"#,
-        "stop the services on h0",
-    ];
-    for (action, message) in NAMES.into_iter().zip(messages) {
-        it.carries_on(action, |on| {
-            eprintln!("{}", invoke(on, action).succeeds().prints(message).text);
-        });
-    }
-    let after = it.processes("kube-apiserver-prod");
-    assert_eq!(ALL.map(|host| before[host] == after[host]), [false, false, true]);
-    let on = &it.on;
-    on.lab().ssh(0, "test -e /patched");
+mod soak {
+    use super::*;
 
-    fs::write(on.at().path("trigger.tf"), TRIGGER).unwrap();
-    on.at().apply().prints(messages[0]);
+    #[test]
+    fn invokes_each_action() {
+        if !Engine::Terraform.knows_actions() {
+            return harness::skipped::record_or_fail_in_ci(
+                "actions need Terraform 1.14; `scripts/tools/engine terraform prebuilt` installs one",
+            );
+        }
+        let Some(on) = Stacked::new(Engine::Terraform, 3) else { return };
+        let mut it = Operated::new(on, "");
+        fs::write(it.on.at().path("actions.tf"), ACTIONS).unwrap();
+        let before = it.processes("kube-apiserver-prod");
+        let messages = [
+            "stored the snapshot prod.",
+            r#"defragment the etcd cluster "prod" on h1"#,
+            r#"restart the control plane "prod" on h1"#,
+            "stop the services on h0",
+        ];
+        for (action, message) in NAMES.into_iter().zip(messages) {
+            it.carries_on(action, |on| {
+                eprintln!("{}", invoke(on, action).succeeds().prints(message).text);
+            });
+        }
+        let after = it.processes("kube-apiserver-prod");
+        assert_eq!(ALL.map(|host| before[host] == after[host]), [false, false, true]);
+        let on = &it.on;
+        on.lab().ssh(0, "test -e /patched");
 
-    // Each invocation has its own copy of the state, as in another pipeline.
-    let copy = |action: &str| {
-        let state = format!("{action}.tfstate");
-        fs::copy(on.at().path("terraform.tfstate"), on.at().path(&state)).unwrap();
-        let invoke = format!("-invoke=action.{action}.this");
-        on.at().command(&[
-            "apply",
-            "-auto-approve",
-            "-refresh=false",
-            &format!("-state={state}"),
-            &invoke,
-        ])
-    };
-    it.during_apply(NAMES.map(copy).into());
+        fs::write(on.at().path("trigger.tf"), TRIGGER).unwrap();
+        on.at().apply().prints(messages[0]);
 
-    on.lab().cut_power(2);
-    for action in &NAMES[1..] {
-        invoke(on, action)
-            .fails()
-            .prints("It is not safe to continue")
-            .prints("Nothing was changed");
+        // Each invocation has its own copy of the state, as in another pipeline.
+        let copy = |action: &str| {
+            let state = format!("{action}.tfstate");
+            fs::copy(on.at().path("terraform.tfstate"), on.at().path(&state)).unwrap();
+            let invoke = format!("-invoke=action.{action}.this");
+            on.at().command(&[
+                "apply",
+                "-auto-approve",
+                "-refresh=false",
+                &format!("-state={state}"),
+                &invoke,
+            ])
+        };
+        it.during_apply(NAMES.map(copy).into());
+
+        on.lab().cut_power(2);
+        for action in &NAMES[1..] {
+            invoke(on, action)
+                .fails()
+                .prints("It is not safe to continue")
+                .prints("Nothing was changed");
+        }
+        invoke(on, NAMES[0]).succeeds();
     }
-    invoke(on, NAMES[0]).succeeds();
 }

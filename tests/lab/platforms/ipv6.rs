@@ -30,48 +30,51 @@ fn renumber(lab: &mut Lab) {
     }
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn replaces_holder_without_ipv4() {
-    let Some(mut lab) = Lab::with_hosts(4) else { return };
-    renumber(&mut lab);
-    let on = &Stacked::on(lab, Engine::Terraform);
-    on.set(&format!(
-        r#"endpoint   = "[{VIRTUAL_IP}]:6443"
+mod soak {
+    use super::*;
+
+    #[test]
+    fn replaces_holder_without_ipv4() {
+        let Some(mut lab) = Lab::with_hosts(4) else { return };
+        renumber(&mut lab);
+        let on = &Stacked::on(lab, Engine::Terraform);
+        on.set(&format!(
+            r#"endpoint   = "[{VIRTUAL_IP}]:6443"
         virtual_ip    = {{ address = "{VIRTUAL_IP}/64", router_id = 71 }}
         service_cidrs = ["fd79::/108"]
         pod_cidrs     = ["fd7a::/56"]
         service_through_load_balancer = true"#
-    ));
-    on.configure(&[0, 1, 2], &[], BACKUP);
-    on.at().apply_until_clean();
-    until_healthy(on.at())
-        .prints("The API of prod answers")
-        .never_prints("gets no answer from the monitor");
-    on.until_kubectl("get endpointslices", |it| it.contains(VIRTUAL_IP));
+        ));
+        on.configure(&[0, 1, 2], &[], BACKUP);
+        on.at().apply_until_clean();
+        until_healthy(on.at())
+            .prints("The API of prod answers")
+            .never_prints("gets no answer from the monitor");
+        on.until_kubectl("get endpointslices", |it| it.contains(VIRTUAL_IP));
 
-    let mut clients = Clients::start(&on.at().path("kubeconfig"), &Place::Outside);
-    let holder = on.env.holder_of(VIRTUAL_IP, &[0, 1, 2]);
-    on.kubectl("create configmap before").unwrap();
-    clients.lap();
-    on.lab().cut_power(holder);
-    clients.await_progress();
-    let lap = clients.lap();
-    drop(clients);
-    eprintln!("{lap:?}");
-    let hosts: Vec<_> = (0..4).filter(|host| *host != holder).collect();
-    // Without a failover, clients wait for 30 s or longer.
-    assert!(
-        lap.lost == 0 && lap.pauses.writers.max(lap.pauses.watches) < 20.0,
-        "{}",
-        on.lab().ssh(
-            hosts[0],
-            "journalctl --since=-90s -u 'keepalived-*' -u 'backend-*' -u 'kube-etcd-*'"
-        )
-    );
+        let mut clients = Clients::start(&on.at().path("kubeconfig"), &Place::Outside);
+        let holder = on.env.holder_of(VIRTUAL_IP, &[0, 1, 2]);
+        on.kubectl("create configmap before").unwrap();
+        clients.lap();
+        on.lab().cut_power(holder);
+        clients.await_progress();
+        let lap = clients.lap();
+        drop(clients);
+        eprintln!("{lap:?}");
+        let hosts: Vec<_> = (0..4).filter(|host| *host != holder).collect();
+        // Without a failover, clients wait for 30 s or longer.
+        assert!(
+            lap.lost == 0 && lap.pauses.writers.max(lap.pauses.watches) < 20.0,
+            "{}",
+            on.lab().ssh(
+                hosts[0],
+                "journalctl --since=-90s -u 'keepalived-*' -u 'backend-*' -u 'kube-etcd-*'"
+            )
+        );
 
-    on.configure(&hosts, &[holder], BACKUP);
-    on.at().apply_until_clean();
-    on.kubectl("get configmap before").unwrap();
-    until_healthy(on.at()).prints("etcd cluster prod: healthy, tolerates 1 failed host");
+        on.configure(&hosts, &[holder], BACKUP);
+        on.at().apply_until_clean();
+        on.kubectl("get configmap before").unwrap();
+        until_healthy(on.at()).prints("etcd cluster prod: healthy, tolerates 1 failed host");
+    }
 }

@@ -20,73 +20,78 @@ fn created() -> Option<Front> {
     Some(on)
 }
 
-#[test]
-fn keeps_one_holder_after_late_address() {
-    let Some(on) = created() else { return };
-    let (holder, _) = on.settled_on(&[0, 1]);
-    let address = format!("{}/24 dev host0", on.lab.address(1 - holder));
-    let boot = format!(
-        "systemctl stop keepalived-api; ip address del {address}; systemctl start --no-block keepalived-api; sleep 5; ip address add {address}"
-    );
-    on.lab.ssh(1 - holder, &format!("systemd-run sh -c 'sleep 1; {boot}'"));
-    // The virtual IP must not move. The wait is several times as long as a takeover.
-    thread::sleep(Duration::from_secs(20));
-    assert_eq!(on.holders(&[0, 1]), [holder]);
-    on.lab.cut_power(holder);
-    on.settled_on(&[1 - holder]);
-}
+mod soak {
+    use super::*;
 
-#[test]
-fn keeps_connections_while_etcd_stalls() {
-    let Some(on) = created() else { return };
-    on.settled_on(&[0, 1]);
-    let load = Load::start(on.to(), &on.trust);
-    load.runs_on();
-    etcd_pauses(&on, &load);
-}
+    #[test]
+    fn keeps_one_holder_after_late_address() {
+        let Some(on) = created() else { return };
+        let (holder, _) = on.settled_on(&[0, 1]);
+        let address = format!("{}/24 dev host0", on.lab.address(1 - holder));
+        let boot = format!(
+            "systemctl stop keepalived-api; ip address del {address}; systemctl start --no-block keepalived-api; sleep 5; ip address add {address}"
+        );
+        on.lab.ssh(1 - holder, &format!("systemd-run sh -c 'sleep 1; {boot}'"));
+        // The virtual IP must not move. The wait is several times as long as a takeover.
+        thread::sleep(Duration::from_secs(20));
+        assert_eq!(on.holders(&[0, 1]), [holder]);
+        on.lab.cut_power(holder);
+        on.settled_on(&[1 - holder]);
+    }
 
-#[test]
-fn waits_for_lock_of_package_lists() {
-    let Some(on) = Front::bare(Engine::Terraform, 2) else { return };
-    on.spec_with(&LBS[..1], &[0], "");
-    let root = on.lab.hosts[0].root();
-    let lock = File::create(root.join("var/lib/apt/lists/lock")).unwrap();
-    fcntl_lock(&lock, FlockOperation::LockExclusive).unwrap();
-    thread::scope(|scope| {
-        scope.spawn(|| on.at.apply());
-        until("the host is ours", || fs::read_dir(root.join("var/lib/ha-agent/records")).ok());
-        // About as long as another `apt-get update` holds the lock.
-        thread::sleep(Duration::from_secs(10));
-        drop(lock);
-    });
-}
+    #[test]
+    fn keeps_connections_while_etcd_stalls() {
+        let Some(on) = created() else { return };
+        on.settled_on(&[0, 1]);
+        let load = Load::start(on.to(), &on.trust);
+        load.runs_on();
+        etcd_pauses(&on, &load);
+    }
 
-/// A host that is not a node advertises the router ID with the highest priority, like a former node that comes back.
-#[test]
-fn ignores_advertisements_of_other_hosts() {
-    let Some(on) = created() else { return };
-    let (holder, _) = on.settled_on(&[0, 1]);
-    let (peer, address) = (on.lab.address(holder), on.virtual_ip());
-    let config = format!(
-        "vrrp_instance other {{\nstate MASTER\nversion 3\ninterface host0\nvirtual_router_id 71\npriority 254\n\
-         advert_int 1\nunicast_peer {{\n{peer}\n}}\nvirtual_ipaddress {{\n{address}/32\n}}\n}}\n"
-    );
-    fs::write(on.lab.hosts[2].root().join("root/other.conf"), config).unwrap();
-    let moves = Moves::watch(&on.lab, &[0, 1], on.virtual_ip());
-    // The other host's ARP replies disturb clients. No setting of the nodes prevents that, so the test runs no clients.
+    #[test]
+    fn waits_for_lock_of_package_lists() {
+        let Some(on) = Front::bare(Engine::Terraform, 2) else { return };
+        on.spec_with(&LBS[..1], &[0], "");
+        let root = on.lab.hosts[0].root();
+        let lock = File::create(root.join("var/lib/apt/lists/lock")).unwrap();
+        fcntl_lock(&lock, FlockOperation::LockExclusive).unwrap();
+        thread::scope(|scope| {
+            scope.spawn(|| on.at.apply());
+            until("the host is ours", || fs::read_dir(root.join("var/lib/ha-agent/records")).ok());
+            // About as long as another `apt-get update` holds the lock.
+            thread::sleep(Duration::from_secs(10));
+            drop(lock);
+        });
+    }
 
-    on.lab.ssh(2, "systemd-run --unit=other keepalived -nlP -f /root/other.conf");
-    until("it advertises", || (on.holders(&[2]) == [2]).then_some(()));
-    let is_heard =
-        || on.lab.ssh(holder, "journalctl -u keepalived-api").contains(on.lab.address(2));
-    until("the holder hears it", || is_heard().then_some(()));
-    assert_eq!((on.holders(&[0, 1]), moves.since(holder).1), (vec![holder], 0));
+    /// A host that is not a node advertises the router ID with the highest priority, like a former node that comes back.
+    #[test]
+    fn ignores_advertisements_of_other_hosts() {
+        let Some(on) = created() else { return };
+        let (holder, _) = on.settled_on(&[0, 1]);
+        let (peer, address) = (on.lab.address(holder), on.virtual_ip());
+        let config = format!(
+            "vrrp_instance other {{\nstate MASTER\nversion 3\ninterface host0\nvirtual_router_id 71\npriority 254\n\
+             advert_int 1\nunicast_peer {{\n{peer}\n}}\nvirtual_ipaddress {{\n{address}/32\n}}\n}}\n"
+        );
+        fs::write(on.lab.hosts[2].root().join("root/other.conf"), config).unwrap();
+        let moves = Moves::watch(&on.lab, &[0, 1], on.virtual_ip());
+        // The other host's ARP replies disturb clients. No setting of the nodes prevents that, so the test runs no clients.
 
-    // Faster advertisements keep keepalived from sending its own, unless the guide's nftables rule drops them.
-    let guide = include_str!("../../../docs/guides/load-balancer.md");
-    let rule = guide.split("```").find_map(|it| it.strip_prefix("nft\n")).unwrap();
-    let rule = rule.replace("10.0.0.11", on.lab.address(0)).replace("10.0.0.12", on.lab.address(1));
-    on.lab.ssh(holder, &format!("echo '{rule}' | nft -f -"));
-    on.lab.ssh(2, "sed -i 's/advert_int 1/advert_int 0.05/' other.conf; systemctl restart other; sleep 3; systemctl stop other");
-    assert_eq!((on.holders(&[0, 1]), moves.since(holder).1), (vec![holder], 0));
+        on.lab.ssh(2, "systemd-run --unit=other keepalived -nlP -f /root/other.conf");
+        until("it advertises", || (on.holders(&[2]) == [2]).then_some(()));
+        let is_heard =
+            || on.lab.ssh(holder, "journalctl -u keepalived-api").contains(on.lab.address(2));
+        until("the holder hears it", || is_heard().then_some(()));
+        assert_eq!((on.holders(&[0, 1]), moves.since(holder).1), (vec![holder], 0));
+
+        // Faster advertisements keep keepalived from sending its own, unless the guide's nftables rule drops them.
+        let guide = include_str!("../../../docs/guides/load-balancer.md");
+        let rule = guide.split("```").find_map(|it| it.strip_prefix("nft\n")).unwrap();
+        let rule =
+            rule.replace("10.0.0.11", on.lab.address(0)).replace("10.0.0.12", on.lab.address(1));
+        on.lab.ssh(holder, &format!("echo '{rule}' | nft -f -"));
+        on.lab.ssh(2, "sed -i 's/advert_int 1/advert_int 0.05/' other.conf; systemctl restart other; sleep 3; systemctl stop other");
+        assert_eq!((on.holders(&[0, 1]), moves.since(holder).1), (vec![holder], 0));
+    }
 }

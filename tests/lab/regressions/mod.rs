@@ -1,5 +1,5 @@
 //! Regression tests for bugs of the first release, one bug each. They use only Terraform or OpenTofu and real hosts, so they run against
-//! any build of the provider. `make soak` runs them; `make test` has faster tests of most fixes.
+//! any build of the provider. `make soak` runs them; `make ci` has faster tests of most fixes.
 
 mod control_plane;
 mod etcd;

@@ -23,29 +23,6 @@ fn serve(lab: &Lab, key: &str, settings: &str) -> Target {
     Target { port: 2222, host_key: Some(host_key), ..root(lab, 0) }
 }
 
-/// Lets sshd offer each algorithm that it knows as the only one of its kind.
-#[test]
-#[ignore = "needs Debian 13: run by `make soak`"]
-fn connects_with_each_algorithm_of_openssh_10() {
-    let Some(lab) = &Lab::with_packages_of("trixie", 1) else { return };
-    for (kind, setting) in [("kex", "KexAlgorithms"), ("cipher", "Ciphers"), ("mac", "MACs")] {
-        let known = lab.ssh(0, &format!("ssh -Q {kind}"));
-        let (unsupported, supported): (Vec<_>, Vec<_>) =
-            known.lines().partition(|name| UNSUPPORTED.iter().any(|part| name.contains(part)));
-        // sshd takes the first value of a setting. This cipher needs a MAC.
-        let offer =
-            |names: &str| serve(lab, "ed25519", &format!("{setting} {names}\nCiphers aes256-ctr"));
-        for name in supported {
-            eprintln!("{setting} {name}");
-            let mut target = offer(name);
-            // Diffie-Hellman is slow in an unoptimised build.
-            std::sync::Arc::get_mut(&mut target.connection).unwrap().connect_timeout *= 10;
-            works(&target);
-        }
-        fails(&offer(&unsupported.join(",")), false, &format!("none of the host's `{setting}`"));
-    }
-}
-
 #[test]
 fn prefers_nist_curves_to_diffie_hellman() {
     let Some(lab) = &Lab::with_plain_hosts(1) else { return };
@@ -56,5 +33,36 @@ fn prefers_nist_curves_to_diffie_hellman() {
         );
         works(&serve(lab, &format!("ecdsa -b {bits}"), &settings));
         assert!(lab.ssh(0, "cat log").contains(&format!("kex: algorithm: {curve}")), "{curve}");
+    }
+}
+
+mod soak {
+    use super::*;
+
+    /// Lets sshd offer each algorithm that it knows as the only one of its kind.
+    #[test]
+    fn connects_with_each_algorithm_of_openssh_10() {
+        let Some(lab) = &Lab::with_packages_of("trixie", 1) else { return };
+        for (kind, setting) in [("kex", "KexAlgorithms"), ("cipher", "Ciphers"), ("mac", "MACs")] {
+            let known = lab.ssh(0, &format!("ssh -Q {kind}"));
+            let (unsupported, supported): (Vec<_>, Vec<_>) =
+                known.lines().partition(|name| UNSUPPORTED.iter().any(|part| name.contains(part)));
+            // sshd takes the first value of a setting. This cipher needs a MAC.
+            let offer = |names: &str| {
+                serve(lab, "ed25519", &format!("{setting} {names}\nCiphers aes256-ctr"))
+            };
+            for name in supported {
+                eprintln!("{setting} {name}");
+                let mut target = offer(name);
+                // Diffie-Hellman is slow in an unoptimised build.
+                std::sync::Arc::get_mut(&mut target.connection).unwrap().connect_timeout *= 10;
+                works(&target);
+            }
+            fails(
+                &offer(&unsupported.join(",")),
+                false,
+                &format!("none of the host's `{setting}`"),
+            );
+        }
     }
 }

@@ -248,19 +248,23 @@ fn becomes_root_with_sudo() {
     has_no_agent(&lab, 0);
 }
 
-/// sudo-rs has a different prompt. Debian 13 offers it in addition to sudo, and Ubuntu 25.10 uses it instead.
-#[test]
-fn becomes_root_with_sudo_rs() {
-    let Some(lab) = Lab::with_sudo_rs() else { return };
-    lab.ssh(0, "install -m 4755 $(readlink -f $(command -v sudo-rs)) /usr/bin/sudo");
-    let with = |user: &str, password: Option<&str>| {
-        let sudo_password = password.map(SecretString::from);
-        target(&lab, 0, Connection { sudo_password, ..as_user(&lab, user) })
-    };
-    works(&with("ops", None));
-    works(&with("ops", Some(PASSWORD)));
-    works(&with("opspw", Some(PASSWORD)));
-    fails(&with("opspw", Some(WRONG)), false, "sudo does not accept `sudo_password`");
-    fails(&with("opspw", None), false, "or set `sudo_password`");
-    has_no_agent(&lab, 0);
+mod soak {
+    use super::*;
+
+    /// sudo-rs has a different prompt. Debian 13 offers it in addition to sudo, and Ubuntu 25.10 uses it instead.
+    #[test]
+    fn becomes_root_with_sudo_rs() {
+        let Some(lab) = Lab::with_sudo_rs() else { return };
+        lab.ssh(0, "install -m 4755 $(readlink -f $(command -v sudo-rs)) /usr/bin/sudo");
+        let with = |user: &str, password: Option<&str>| {
+            let sudo_password = password.map(SecretString::from);
+            target(&lab, 0, Connection { sudo_password, ..as_user(&lab, user) })
+        };
+        works(&with("ops", None));
+        works(&with("ops", Some(PASSWORD)));
+        works(&with("opspw", Some(PASSWORD)));
+        fails(&with("opspw", Some(WRONG)), false, "sudo does not accept `sudo_password`");
+        fails(&with("opspw", None), false, "or set `sudo_password`");
+        has_no_agent(&lab, 0);
+    }
 }

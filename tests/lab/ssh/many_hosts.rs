@@ -14,32 +14,37 @@ use super::{bastion, block_on, chain, configure, connection, root, target, works
 const HOSTS: usize = 100;
 const OPEN_FILES: u64 = 128;
 
-#[test]
-#[ignore = "starts two hundred agents, and lowers the limit of open files of its process"]
-fn connects_hundred_hosts_within_limits() {
-    let Some(lab) = Lab::with_plain_hosts(2) else { return };
-    let network = lab.address(1).rsplit_once('.').unwrap().0;
-    let addresses: Vec<_> = (100..100 + HOSTS).map(|it| format!("{network}.{it}")).collect();
-    let add = format!("for it in {}; do ip address add $it/32 dev lo; done", addresses.join(" "));
-    lab.ssh(1, &add);
-    // Real hosts would get one login each. The bastion keeps the default of ten.
-    configure(&lab, 1, "MaxStartups 200");
-    works(&root(&lab, 1));
-    let agent = SshAgent::with(&[&lab.key()]);
-    let direct = Connection {
-        key: agent.key(None),
-        host_key_alias: Some(lab.address(1).to_owned()),
-        // All logins share the processors of this machine.
-        connect_timeout: Duration::from_mins(2),
-        ..connection(&lab)
-    };
-    let bastions = vec![bastion(&lab, 0, Connection { host_key_alias: None, ..direct.clone() })];
-    let usual = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: Some(OPEN_FILES), ..usual }).unwrap();
-    let failures = [direct.clone(), Connection { bastions, ..direct }]
-        .map(|it| block_on(connect_all(&target(&lab, 1, it), &addresses)));
-    setrlimit(Resource::Nofile, usual).unwrap();
-    assert!(failures.iter().all(Vec::is_empty), "{failures:#?}");
+mod soak {
+    use super::*;
+
+    #[test]
+    fn connects_hundred_hosts_within_limits() {
+        let Some(lab) = Lab::with_plain_hosts(2) else { return };
+        let network = lab.address(1).rsplit_once('.').unwrap().0;
+        let addresses: Vec<_> = (100..100 + HOSTS).map(|it| format!("{network}.{it}")).collect();
+        let add =
+            format!("for it in {}; do ip address add $it/32 dev lo; done", addresses.join(" "));
+        lab.ssh(1, &add);
+        // Real hosts would get one login each. The bastion keeps the default of ten.
+        configure(&lab, 1, "MaxStartups 200");
+        works(&root(&lab, 1));
+        let agent = SshAgent::with(&[&lab.key()]);
+        let direct = Connection {
+            key: agent.key(None),
+            host_key_alias: Some(lab.address(1).to_owned()),
+            // All logins share the processors of this machine.
+            connect_timeout: Duration::from_mins(2),
+            ..connection(&lab)
+        };
+        let bastions =
+            vec![bastion(&lab, 0, Connection { host_key_alias: None, ..direct.clone() })];
+        let usual = getrlimit(Resource::Nofile);
+        setrlimit(Resource::Nofile, Rlimit { current: Some(OPEN_FILES), ..usual }).unwrap();
+        let failures = [direct.clone(), Connection { bastions, ..direct }]
+            .map(|it| block_on(connect_all(&target(&lab, 1, it), &addresses)));
+        setrlimit(Resource::Nofile, usual).unwrap();
+        assert!(failures.iter().all(Vec::is_empty), "{failures:#?}");
+    }
 }
 
 /// Connects to all addresses at the same time, and then makes a call on each connection. Returns the errors.

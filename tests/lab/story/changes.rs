@@ -4,10 +4,9 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use harness::binaries::{COMPONENTS, binaries};
-use harness::lab::cluster::VERSION as ETCD;
-use harness::lab::control_plane::VERSION;
 use harness::lab::program::run;
-use harness::relabeled::{LATER_KUBERNETES, relabel_kubernetes};
+use harness::relabeled::relabel_kubernetes;
+use harness::versions::{ETCD, KUBERNETES, later_patch};
 
 use super::{Story, readme};
 use crate::control_plane::assert_hardened;
@@ -97,19 +96,23 @@ fn scale(story: &mut Story, hosts: Vec<usize>) {
 /// Upgrades etcd and Kubernetes in one apply. The later Kubernetes is a stand-in: the same binaries with another version, because a
 /// second build takes minutes. `control_plane::upgrades` has real ones.
 pub(super) fn installs_patches(story: &mut Story) {
-    relabel_kubernetes(&binaries("kubernetes", VERSION).unwrap(), &story.cluster().artifacts());
+    let later = later_patch(KUBERNETES.as_str());
+    relabel_kubernetes(
+        &binaries("kubernetes", KUBERNETES.as_str()).unwrap(),
+        &story.cluster().artifacts(),
+    );
     story.set("etcd_version", &format!("{ETCD:?}"));
-    story.set("kubernetes_version", &format!("{LATER_KUBERNETES:?}"));
+    story.set("kubernetes_version", &format!("{later:?}"));
     story.carries_on(|story| drop(story.at().apply()));
     story.assert_whole();
     for host in story.hosts.iter().copied() {
         let member = story.cluster().etcdctl(host, &["endpoint", "status", "-w=json"]);
         assert!(member.contains(&format!("\"version\":\"{ETCD}\"")), "{member}");
         let server = story.kubectl_on(host, "get --raw /version").unwrap();
-        assert!(server.contains(&format!("\"v{LATER_KUBERNETES}\"")), "{server}");
+        assert!(server.contains(&format!("\"v{later}\"")), "{server}");
         for component in COMPONENTS {
             let (_, command) = story.on.lab().process(host, component).unwrap();
-            assert!(command.contains(&format!("/{LATER_KUBERNETES}/")), "{command}");
+            assert!(command.contains(&format!("/{later}/")), "{command}");
         }
     }
 }

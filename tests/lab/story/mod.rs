@@ -19,11 +19,12 @@ use harness::engine::Engine;
 use harness::guide::RECIPIENT;
 use harness::lab::Lab;
 use harness::lab::clients::{Clients, Lap};
-use harness::lab::cluster::{Cluster, OLDER_PATCH};
+use harness::lab::cluster::Cluster;
 use harness::lab::stacked::Stacked;
 use harness::processes::poll;
 use harness::release::{self, Release};
 use harness::run::Run;
+use harness::versions::{ETCD_PREVIOUS_PATCH, KUBERNETES};
 use harness::workspace::Workspace;
 
 use crate::etcd::client::Client;
@@ -96,10 +97,13 @@ fn keeps_promises_of_readme() {
     tell(Engine::Terraform);
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn keeps_promises_of_readme_with_tofu() {
-    tell(Engine::Tofu);
+mod soak {
+    use super::*;
+
+    #[test]
+    fn keeps_promises_of_readme_with_tofu() {
+        tell(Engine::Tofu);
+    }
 }
 
 fn tell(engine: Engine) {
@@ -152,9 +156,10 @@ impl Story {
 
         // etcd begins one patch release below the README's, so that a real one can be installed later.
         let cluster = &on.env.control_plane.on;
-        cluster.offer_etcd(&[OLDER_PATCH]);
+        cluster.offer_etcd(&[ETCD_PREVIOUS_PATCH]);
         let mut overrides = Overrides::default();
-        overrides.set(at, "etcd_version", &format!("{OLDER_PATCH:?}"));
+        overrides.set(at, "etcd_version", &format!("{ETCD_PREVIOUS_PATCH:?}"));
+        overrides.set(at, "kubernetes_version", &format!("\"{KUBERNETES}\""));
         at.run(&["init"]).succeeds();
         at.apply_until_clean().never_prints("its keys have no backup");
 

@@ -3,9 +3,9 @@
 use std::fs;
 
 use harness::guide::blocks;
-use harness::lab::cluster::{OLDER_PATCH, VERSION};
 use harness::lab::stacked::Stacked;
 use harness::run::Run;
+use harness::versions::{ETCD, ETCD_PREVIOUS_PATCH};
 
 const SECTION: &str = "## When a host dies";
 
@@ -46,7 +46,7 @@ pub(super) fn assert_shows_status(on: &Stacked, status: &Run) {
 /// Asserts that the README shows this plan, apart from the patch release of etcd.
 #[track_caller]
 pub(super) fn assert_shows_plan(on: &Stacked, plan: &Run) {
-    assert_shows(plan, &blocks(&page(on), SECTION, "text")[1].replace(VERSION, OLDER_PATCH));
+    assert_shows(plan, &blocks(&page(on), SECTION, "text")[1].replace(ETCD, ETCD_PREVIOUS_PATCH));
 }
 
 /// Asserts that the output has the parts of an excerpt in their order. Only `…` stands for other text, so no list of steps may go on.

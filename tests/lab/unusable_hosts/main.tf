@@ -25,7 +25,7 @@ resource "ha_etcd_cluster" "this" {
   for_each = local.names
 
   name                = each.key
-  version             = "3.7.4"
+  version             = "@ETCD@"
   members             = local.hosts
   quota_backend_bytes = local.is_changed ? 128 * 1024 * 1024 : 64 * 1024 * 1024
   deletion_protection = false
@@ -35,7 +35,7 @@ resource "ha_control_plane" "this" {
   for_each = local.names
 
   name                = each.key
-  version             = "1.37.3"
+  version             = "@KUBERNETES@"
   endpoint            = "${var.hosts.a}:6443"
   etcd                = local.etcd
   nodes               = { a = local.hosts.a }
@@ -67,7 +67,7 @@ resource "ha_node_pool" "this" {
   for_each = local.names
 
   name                = each.key
-  version             = "1.37.3"
+  version             = "@KUBERNETES@"
   control_plane       = local.control_plane
   nodes               = { b = local.hosts.b }
   labels              = { changed = local.is_changed }

@@ -5,10 +5,10 @@ use std::{fs, thread};
 
 use harness::engine::Engine;
 use harness::lab::Lab;
-use harness::lab::control_plane::VERSION;
 use harness::lab::endpoint::EndpointEnv;
 use harness::lab::program::run;
 use harness::paths;
+use harness::versions::{KUBERNETES, fill};
 use harness::workspace::Workspace;
 use serde_json::{Value, json};
 
@@ -71,7 +71,7 @@ const OPERATIONS: [(&str, &str, &str); 4] = [
 fn names_cause_in_every_operation() {
     let Some(lab) = Lab::with_nodes(3) else { return };
     let on = EndpointEnv::on(lab, Engine::Terraform);
-    on.control_plane.offer_of("node", VERSION);
+    on.control_plane.offer_of("node", KUBERNETES.as_str());
     let (lab, at) = (on.lab(), &on.control_plane.on.at);
     let mut variables = json!({ "hosts": { "a": lab.address(0), "b": lab.address(1), "c": lab.address(2) }, "node_pool": pool() });
     let references = ["ha_etcd_cluster", "ha_control_plane", "ha_load_balancer"]
@@ -119,7 +119,7 @@ fn configure(at: &Workspace, variables: &Value, [etcd, control_plane, load_balan
     let locals = format!(
         "locals {{\netcd = {etcd}\ncontrol_plane = {control_plane}\nload_balancer = {load_balancer}\n}}\n"
     );
-    at.config(&(locals + include_str!("main.tf")));
+    at.config(&(locals + &fill(include_str!("main.tf"))));
     fs::write(at.path("terraform.tfvars.json"), variables.to_string()).unwrap();
 }
 

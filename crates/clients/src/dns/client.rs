@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use hickory_proto::op::ResponseCode;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
@@ -62,6 +63,7 @@ impl<'a> Client<'a> {
     ///
     /// # Errors
     /// No server gave an authoritative answer within the retries and before the deadline `by`.
+    #[boxed]
     pub async fn observe(&mut self, question: &Question, by: Instant) -> Result<Lookup, Failed> {
         let mut failed = Failed::default();
         for round in 0..=self.settings.retries {
@@ -102,6 +104,7 @@ impl<'a> Client<'a> {
     ///
     /// # Errors
     /// No server accepted the update. If [it may have been applied](Failed::may_have_run), only a new query can tell.
+    #[boxed]
     pub async fn update(&mut self, update: &Update, by: Instant) -> Result<Updated, Failed> {
         let mut failed = Failed::default();
         for index in self.order.clone() {
@@ -153,6 +156,7 @@ fn updated(code: ResponseCode) -> Updated {
 ///
 /// # Errors
 /// The server refused the query, or did not answer within the retries and before the deadline `by`.
+#[boxed]
 pub async fn ask(
     server: &Server,
     settings: &Settings,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use async_recursion::async_recursion as boxed;
 use etcd_client::{Compare, CompareOp, GetOptions, PutOptions, Txn, TxnOp};
 
 use super::{Api, CallError, ask};
@@ -29,6 +30,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, or the cluster has no quorum.
+    #[boxed]
     pub async fn turns(&self) -> Result<Turns, CallError> {
         let mut client = self.0.kv_client();
         let found = client.get(BELOW, Some(GetOptions::new().with_prefix()));
@@ -46,6 +48,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out. If the lock was taken nevertheless, it expires.
+    #[boxed]
     pub async fn take_turn(&self, seconds: i64) -> Result<Option<LeaseId>, CallError> {
         let (lease, key) = (self.grant(seconds).await?, format!("{BELOW}{LOCK}"));
         let is_free = Compare::create_revision(key.as_str(), CompareOp::Equal, 0);
@@ -60,6 +63,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out.
+    #[boxed]
     pub async fn record_turn(&self, member: u64, slot: i64, seconds: i64) -> Result<(), CallError> {
         let options = PutOptions::new().with_lease(self.grant(seconds).await?.0);
         let mut client = self.0.kv_client();
@@ -71,6 +75,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, or the lease has expired.
+    #[boxed]
     pub async fn renew_lease(&self, lease: LeaseId) -> Result<(), CallError> {
         // Opening the stream sends one renewal and waits for its answer.
         ask("renew a lease", self.0.lease_client().keep_alive(lease.0)).await.map(drop)
@@ -80,6 +85,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, or the lease has expired.
+    #[boxed]
     pub async fn revoke_lease(&self, lease: LeaseId) -> Result<(), CallError> {
         ask("revoke a lease", self.0.lease_client().revoke(lease.0)).await.map(drop)
     }

@@ -1,6 +1,7 @@
 //! The etcd key that records the time of a backup's newest verified snapshot. Hosts read it before they take the next snapshot, because
 //! they have no other way to communicate.
 
+use async_recursion::async_recursion as boxed;
 use etcd_client::{Compare, CompareOp, Txn, TxnOp};
 
 use super::{Api, CallError, ask};
@@ -34,6 +35,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, or the cluster has no quorum.
+    #[boxed]
     pub async fn cover(&self, key: &CoverKey) -> Result<Cover, CallError> {
         let mut client = self.0.kv_client();
         let read = client.get(key.0.as_str(), None);
@@ -54,6 +56,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out. The key may have been written nevertheless.
+    #[boxed]
     pub async fn set_cover(
         &self,
         key: &CoverKey,

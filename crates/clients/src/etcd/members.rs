@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use async_recursion::async_recursion as boxed;
 use etcd_client::proto::PbMemberListResponse;
 use etcd_client::{GetOptions, ResponseHeader};
 use tonic::Code;
@@ -36,6 +37,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, the cluster has no quorum, or this member is a learner.
+    #[boxed]
     pub async fn read_with_quorum(&self) -> Result<Option<u64>, CallError> {
         let header = ask("read with a quorum", self.read_nothing()).await?;
         Ok(header.map(|it| it.raft_term()))
@@ -45,6 +47,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, the cluster has no quorum, or this member is a learner.
+    #[boxed]
     pub async fn revision_with_quorum(&self) -> Result<u64, CallError> {
         let revision = match ask("read with a quorum", self.read_nothing()).await? {
             Some(header) => header.revision(),
@@ -57,6 +60,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, the cluster has no quorum, or this member is a learner.
+    #[boxed]
     pub async fn members(&self) -> Result<Members, CallError> {
         let PbMemberListResponse { header, members } = self.list().await?;
         let members = members.into_iter().map(|it| Member {
@@ -73,6 +77,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, the cluster has no quorum, or this member is a learner.
+    #[boxed]
     pub async fn voter_addresses(&self) -> Result<Vec<SocketAddr>, CallError> {
         let voters = self.list().await?.members.into_iter().filter(|it| !it.is_learner);
         let urls = voters.flat_map(|it| it.client_ur_ls);

@@ -18,6 +18,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use etcd_client::{
     AlarmAction, AlarmOptions, Client, DowngradeOptions, GetOptions, MemberAddOptions, SortOrder,
@@ -161,6 +162,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out.
+    #[boxed]
     pub async fn status(&self) -> Result<StatusResponse, CallError> {
         Ok(ask("read the member's status", self.0.maintenance_client().status()).await?.0)
     }
@@ -173,6 +175,7 @@ impl Api {
     ///
     /// # Errors
     /// The member does not answer, or has compacted the revision.
+    #[boxed]
     pub async fn hash(&self, revision: u64) -> Result<DataHash, CallError> {
         let mut client = self.0.maintenance_client();
         let hashed = client.hash_kv(i64::try_from(revision).unwrap_or(i64::MAX));
@@ -201,6 +204,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out.
+    #[boxed]
     pub async fn add_learner(&self, peer_url: &str) -> Result<(), CallError> {
         let (urls, learner) = ([peer_url.to_owned()], MemberAddOptions::new().with_is_learner());
         let mut client = self.0.cluster_client();
@@ -211,6 +215,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, or the member has not caught up or is not a learner.
+    #[boxed]
     pub async fn promote(&self, id: u64) -> Result<(), CallError> {
         ask("promote a learner", self.0.cluster_client().member_promote(id)).await.map(drop)
     }
@@ -219,6 +224,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out.
+    #[boxed]
     pub async fn remove(&self, id: u64) -> Result<(), CallError> {
         ask("remove a member", self.0.cluster_client().member_remove(id)).await.map(drop)
     }
@@ -227,6 +233,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out.
+    #[boxed]
     pub async fn update(&self, id: u64, peer_url: &str) -> Result<(), CallError> {
         let mut client = self.0.cluster_client();
         ask("update a member", client.member_update(id, [peer_url.to_owned()])).await.map(drop)
@@ -236,6 +243,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out.
+    #[boxed]
     pub async fn move_leader(&self, target: u64) -> Result<(), CallError> {
         ask("transfer leadership", self.0.maintenance_client().move_leader(target)).await.map(drop)
     }
@@ -244,6 +252,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, or the cluster does not have the minor version after `minor`.
+    #[boxed]
     pub async fn downgrade(&self, minor: Option<u16>) -> Result<(), CallError> {
         let enable = |minor| DowngradeOptions::Enable(format!("3.{minor}"));
         let mut client = self.0.maintenance_client();
@@ -255,6 +264,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out.
+    #[boxed]
     pub async fn alarms(&self) -> Result<Vec<AlarmMember>, CallError> {
         let mut client = self.0.maintenance_client();
         let listed = client.alarm(AlarmAction::Get, AlarmType::None, None);
@@ -265,6 +275,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out.
+    #[boxed]
     pub async fn disarm(&self, member: u64, alarm: AlarmType) -> Result<(), CallError> {
         let mut client = self.0.maintenance_client();
         let mut options = AlarmOptions::new();
@@ -277,6 +288,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out. A revision that is already compacted is not an error.
+    #[boxed]
     pub async fn compact(&self, revision: u64) -> Result<(), CallError> {
         let mut client = self.0.kv_client();
         let revision = i64::try_from(revision).unwrap_or(i64::MAX);
@@ -297,6 +309,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out.
+    #[boxed]
     pub async fn defragment(&self) -> Result<(), CallError> {
         let mut client = self.0.maintenance_client();
         ask_within(WORK_LIMIT, "defragment a member", client.defragment()).await.map(drop)
@@ -306,6 +319,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out.
+    #[boxed]
     pub async fn pass(&self) -> Result<(), CallError> {
         ask("commit a no-op Raft entry", self.0.kv_client().delete(NO_KEY, None)).await.map(drop)
     }
@@ -314,6 +328,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, or the cluster has no quorum.
+    #[boxed]
     pub async fn has_below(&self, path: &str) -> Result<bool, CallError> {
         let mut client = self.0.kv_client();
         let options = GetOptions::new().with_prefix().with_limit(1).with_count_only();
@@ -326,6 +341,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, or the cluster has no quorum.
+    #[boxed]
     pub async fn last_write_below(&self, path: &str) -> Result<Option<i64>, CallError> {
         let mut client = self.0.kv_client();
         let newest = GetOptions::new().with_sort(SortTarget::Mod, SortOrder::Descend).with_limit(1);
@@ -342,6 +358,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails, or the next chunk does not arrive in time.
+    #[boxed]
     pub async fn snapshot(&self, to: mpsc::Sender<Bytes>) -> Result<(), CallError> {
         const CALL: &str = "take a snapshot";
         let mut parts = ask(CALL, self.0.maintenance_client().snapshot()).await?;

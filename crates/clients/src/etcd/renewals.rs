@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use async_recursion::async_recursion as boxed;
 use etcd_client::GetOptions;
 
 use super::{Api, CallError, ask};
@@ -14,6 +15,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out, or the cluster has no quorum.
+    #[boxed]
     pub async fn renewals(&self) -> Result<BTreeMap<String, String>, CallError> {
         let mut client = self.0.kv_client();
         let found = client.get(BELOW, Some(GetOptions::new().with_prefix()));
@@ -29,6 +31,7 @@ impl Api {
     ///
     /// # Errors
     /// The call fails or times out.
+    #[boxed]
     pub async fn set_renewal(&self, name: &str, pem: Option<&str>) -> Result<(), CallError> {
         let (mut client, key) = (self.0.kv_client(), format!("{BELOW}{name}"));
         match pem {

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use async_recursion::async_recursion as boxed;
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
@@ -66,6 +67,7 @@ impl Api {
     ///
     /// # Errors
     /// The request fails, or the response is not a Lease.
+    #[boxed]
     pub async fn lease(&self, component: &str) -> Result<Option<Lease>, CallError> {
         let call = || format!("read the Lease of {component}");
         let answer = self.send(Method::GET, &format!("{LEASES}{component}"), None).await?;
@@ -84,6 +86,7 @@ impl Api {
     ///
     /// # Errors
     /// A request fails, or the Lease changed after it was read.
+    #[boxed]
     pub async fn release_lease(&self, component: &str, holder: &str) -> Result<(), CallError> {
         let found = self.get::<Object>(&format!("{LEASES}{component}")).await?;
         match found.filter(|it| it.spec.holder_identity == holder) {
@@ -97,6 +100,7 @@ impl Api {
     ///
     /// # Errors
     /// A request fails, or the Lease changed after it was read.
+    #[boxed]
     pub async fn release_expired_lease(&self, component: &str) -> Result<(), CallError> {
         let found = self.get::<Object>(&format!("{LEASES}{component}")).await?;
         match found.filter(|it| !it.spec.holder_identity.is_empty()) {
@@ -121,6 +125,7 @@ impl Api {
     ///
     /// # Errors
     /// The component does not answer, or rejects the request.
+    #[boxed]
     pub async fn is_leader(&self, component: &str) -> Result<bool, CallError> {
         let answer = self.send(Method::GET, "/metrics", None).await?;
         if answer.status != StatusCode::OK {

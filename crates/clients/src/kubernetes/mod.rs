@@ -14,6 +14,7 @@ mod tests;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use http::header::CONTENT_TYPE;
 use http::{Method, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -89,6 +90,7 @@ impl Api {
     ///
     /// # Errors
     /// The server does not respond. A rejected request is not an error: it counts as not ready.
+    #[boxed]
     pub async fn is_ready(&self) -> Result<bool, CallError> {
         Ok(self.failed_checks("/readyz").await?.is_none())
     }
@@ -98,6 +100,7 @@ impl Api {
     ///
     /// # Errors
     /// The server does not answer.
+    #[boxed]
     pub async fn failed_checks(&self, path: &str) -> Result<Option<Vec<String>>, CallError> {
         let answer = self.send(Method::GET, path, None).await?;
         Ok((answer.status != StatusCode::OK).then(|| failed_checks(&answer.text)))
@@ -119,6 +122,7 @@ impl Api {
     ///
     /// The component has the API server authorise every request for a protected path. It answers 403 to an anonymous client if
     /// that works, and 500 or nothing if it does not. Its `/healthz` succeeds in both cases.
+    #[boxed]
     pub async fn reaches_api_server(&self) -> bool {
         let answer = timeout(OPEN_TIMEOUT, self.send(Method::GET, "/metrics/slis", None)).await;
         matches!(answer, Ok(Ok(it)) if !it.status.is_server_error())
@@ -129,6 +133,7 @@ impl Api {
     ///
     /// # Errors
     /// The server does not answer.
+    #[boxed]
     pub async fn is_ready_or_refuses(&self) -> Result<bool, CallError> {
         Ok(!self.send(Method::GET, "/readyz", None).await?.status.is_server_error())
     }
@@ -137,6 +142,7 @@ impl Api {
     ///
     /// # Errors
     /// The request fails, or the response has no version.
+    #[boxed]
     pub async fn version(&self) -> Result<String, CallError> {
         #[derive(serde::Deserialize)]
         #[serde(rename_all = "camelCase")]
@@ -157,6 +163,7 @@ impl Api {
     ///
     /// # Errors
     /// The request fails or is rejected.
+    #[boxed]
     pub async fn metric(&self, name: &str) -> Result<Vec<String>, CallError> {
         let answer = self.send(Method::GET, "/metrics", None).await?;
         if answer.status != StatusCode::OK {
@@ -171,6 +178,7 @@ impl Api {
     ///
     /// # Errors
     /// The request fails, or the response status is not 200, 403 or 404.
+    #[boxed]
     pub async fn has(&self, binding: &Binding) -> Result<bool, CallError> {
         let call = format!("read the ClusterRoleBinding {}", binding.name());
         let answer = self.send(Method::GET, &binding.path(), None).await?;
@@ -185,6 +193,7 @@ impl Api {
     ///
     /// # Errors
     /// A request fails, or the existing binding grants a different role.
+    #[boxed]
     pub async fn bind(&self, binding: &Binding) -> Result<bool, CallError> {
         let call = || format!("create the ClusterRoleBinding {}", binding.name());
         let body = Some(binding.object());
@@ -214,6 +223,7 @@ impl Api {
         }
     }
 
+    #[boxed]
     async fn send(
         &self,
         method: Method,

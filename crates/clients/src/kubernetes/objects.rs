@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 
+use async_recursion::async_recursion as boxed;
 use http::{Method, StatusCode};
 use hyper::body::Body as _;
 use serde::Deserialize;
@@ -110,6 +111,7 @@ impl Api {
     ///
     /// # Errors
     /// The connection breaks.
+    #[boxed]
     pub async fn until_changed(
         &self,
         collection: &str,

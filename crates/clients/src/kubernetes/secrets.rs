@@ -1,5 +1,6 @@
 //! Requests that list and rewrite Secrets, so that the API server encrypts them with its current key.
 
+use async_recursion::async_recursion as boxed;
 use http::{Method, StatusCode};
 use serde::Deserialize;
 
@@ -42,6 +43,7 @@ impl Api {
     ///
     /// # Errors
     /// A request fails, for example because a Secret cannot be decrypted.
+    #[boxed]
     pub async fn secrets(&self) -> Result<Vec<(String, String)>, CallError> {
         let call = || "list the Secrets".to_owned();
         let (mut all, mut token) = (Vec::new(), String::new());
@@ -72,6 +74,7 @@ impl Api {
     ///
     /// # Errors
     /// The request fails. A Secret that no longer exists is not an error.
+    #[boxed]
     pub async fn rewrite_secret(&self, namespace: &str, name: &str) -> Result<(), CallError> {
         let path = format!("/api/v1/namespaces/{namespace}/secrets/{name}");
         let answer = self.send(Method::PATCH, &path, Some("{}".to_owned())).await?;

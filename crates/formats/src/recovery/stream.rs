@@ -295,6 +295,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "needs age")]
     fn exchanges_files_with_age() {
         let identity = std::env::temp_dir().join(format!("ha-age-test-{}", std::process::id()));
         std::fs::write(&identity, SECRET).unwrap();

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use secrecy::SecretString;
 
 use super::{Binaries, ConnectError, InstallDirectory, Stream};
@@ -169,6 +170,7 @@ pub struct Opened {
 ///
 /// # Errors
 /// Fails if any of these stages fails. The error names the affected hop and contains no secret.
+#[boxed]
 pub async fn open(target: &Target, agents: &Binaries) -> Result<Opened, ConnectError> {
     open_within(target, agents, &Bastions::default(), None).await
 }

@@ -204,6 +204,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "needs ssh-keygen")]
     fn reads_rsa_key_in_every_format() {
         let dir = tempfile::tempdir().unwrap();
         let path = key(&dir, "rsa", "2048");
@@ -240,6 +241,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "needs ssh-keygen")]
     fn ignores_passphrase_of_open_key() {
         let dir = tempfile::tempdir().unwrap();
         let path = key(&dir, "ecdsa", "256");
@@ -248,6 +250,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "needs openssl")]
     fn decrypts_every_key_size_of_openssl() {
         let dir = tempfile::tempdir().unwrap();
         for cipher in ["-aes128", "-aes192", "-aes256", "-des3"] {
@@ -283,6 +286,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "needs openssl")]
     fn decrypts_every_format_of_openssl() {
         let dir = tempfile::tempdir().unwrap();
         let run = |arguments: &str, out: &str| {

@@ -38,27 +38,6 @@ async fn plan(prior: Option<(ControlPlaneModel, Datum)>, edit: &Json) -> Cluster
     change.unwrap().planned.cluster
 }
 
-#[tokio::test]
-async fn plans_same_value_once_addresses_are_known() {
-    let prior = applied(&plain("a1 b2 c3"));
-    assert!(prior.0.cluster.is_known());
-    assert!(plan(None, &json!({})).await.is_unknown());
-    assert!(plan(Some(prior.clone()), &json!({"nodes": "?"})).await.is_unknown());
-    let others = ["192.0.2.11", "192.0.2.12", "192.0.2.13"];
-    // Two bits for each node: its address changes, and its address is unknown in the first plan.
-    for bits in 0..64_u8 {
-        let has = |bit: usize| bits & (1 << bit) != 0;
-        let last = [0, 1, 2].map(|it| if has(it) { others[it] } else { HOSTS[it] });
-        let first = [0, 1, 2].map(|it| if has(it + 3) { "?" } else { last[it] });
-        let early = plan(Some(prior.clone()), &at(first)).await;
-        let late = plan(Some(prior.clone()), &at(last)).await;
-        assert!(late.is_known() && (early.is_unknown() || early == late), "{first:?} {last:?}");
-        if first.iter().any(|it| HOSTS.contains(it)) {
-            assert_eq!(early, prior.0.cluster, "{first:?}");
-        }
-    }
-}
-
 fn state(engine: &Terraform) -> ControlPlaneModel {
     decode(&engine.stored.as_ref().unwrap().state).unwrap()
 }
@@ -102,41 +81,12 @@ async fn opens_through_any_remaining_host() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn follows_ca_rotation_that_removed_host_has_missed() {
-    let (machines, mut engine) = created("a1 b2 c3").await;
-    let first = state(&engine).cluster;
-    machines.host(HOSTS[2]).set_unreachable(true);
-    engine.apply(&machines, Some(&plain("a1 b2"))).await.unwrap();
-    for trusts in [true, false] {
-        let edit = json!({"rotations": {"ca": 2}, "trust_previous_ca": trusts});
-        engine.apply(&machines, Some(&edited(plain("a1 b2"), &edit))).await.unwrap();
-    }
-    machines.host(HOSTS[1]).set_unreachable(true);
-    machines.host(HOSTS[2]).set_unreachable(false);
-    let [_, ca] = open(&machines, first).await.unwrap();
-    assert_eq!(ca, state(&engine).ca_certificate.or_default());
-}
-
-#[tokio::test(start_paused = true)]
 async fn opens_during_ca_rotation() {
     let (machines, mut engine) = created("a1").await;
     let config = edited(plain("a1"), &json!({"rotations": {"ca": 2}}));
     engine.apply(&machines, Some(&config)).await.unwrap();
     assert_eq!(state(&engine).ca_certificate.or_default().matches("BEGIN").count(), 2);
     opens(&machines, &engine).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn outlives_all_original_hosts() {
-    let (machines, mut engine) = created("a1 b2 c3").await;
-    let first = state(&engine).cluster;
-    for (nodes, is_kept) in [("a4 b2 c3", true), ("a4 b5 c3", false), ("a4 b5", false)] {
-        let config = plain(nodes);
-        engine.apply(&machines, Some(&config)).await.unwrap();
-        opens(&machines, &engine).await;
-        assert!(engine.has_empty_plan(&machines, Some(&config)).await, "{nodes}");
-        assert_eq!(state(&engine).cluster == first, is_kept, "{nodes}");
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -159,4 +109,58 @@ async fn fills_old_state_without_change() {
     stored.insert("cluster".to_owned(), Datum::Null);
     assert!(engine.has_empty_plan(&machines, Some(&plain("a1"))).await);
     opens(&machines, &engine).await;
+}
+
+mod ci {
+    use super::*;
+
+    #[tokio::test]
+    async fn plans_same_value_once_addresses_are_known() {
+        let prior = applied(&plain("a1 b2 c3"));
+        assert!(prior.0.cluster.is_known());
+        assert!(plan(None, &json!({})).await.is_unknown());
+        assert!(plan(Some(prior.clone()), &json!({"nodes": "?"})).await.is_unknown());
+        let others = ["192.0.2.11", "192.0.2.12", "192.0.2.13"];
+        // Two bits for each node: its address changes, and its address is unknown in the first plan.
+        for bits in 0..64_u8 {
+            let has = |bit: usize| bits & (1 << bit) != 0;
+            let last = [0, 1, 2].map(|it| if has(it) { others[it] } else { HOSTS[it] });
+            let first = [0, 1, 2].map(|it| if has(it + 3) { "?" } else { last[it] });
+            let early = plan(Some(prior.clone()), &at(first)).await;
+            let late = plan(Some(prior.clone()), &at(last)).await;
+            assert!(late.is_known() && (early.is_unknown() || early == late), "{first:?} {last:?}");
+            if first.iter().any(|it| HOSTS.contains(it)) {
+                assert_eq!(early, prior.0.cluster, "{first:?}");
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn follows_ca_rotation_that_removed_host_has_missed() {
+        let (machines, mut engine) = created("a1 b2 c3").await;
+        let first = state(&engine).cluster;
+        machines.host(HOSTS[2]).set_unreachable(true);
+        engine.apply(&machines, Some(&plain("a1 b2"))).await.unwrap();
+        for trusts in [true, false] {
+            let edit = json!({"rotations": {"ca": 2}, "trust_previous_ca": trusts});
+            engine.apply(&machines, Some(&edited(plain("a1 b2"), &edit))).await.unwrap();
+        }
+        machines.host(HOSTS[1]).set_unreachable(true);
+        machines.host(HOSTS[2]).set_unreachable(false);
+        let [_, ca] = open(&machines, first).await.unwrap();
+        assert_eq!(ca, state(&engine).ca_certificate.or_default());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn outlives_all_original_hosts() {
+        let (machines, mut engine) = created("a1 b2 c3").await;
+        let first = state(&engine).cluster;
+        for (nodes, is_kept) in [("a4 b2 c3", true), ("a4 b5 c3", false), ("a4 b5", false)] {
+            let config = plain(nodes);
+            engine.apply(&machines, Some(&config)).await.unwrap();
+            opens(&machines, &engine).await;
+            assert!(engine.has_empty_plan(&machines, Some(&config)).await, "{nodes}");
+            assert_eq!(state(&engine).cluster == first, is_kept, "{nodes}");
+        }
+    }
 }

@@ -135,21 +135,6 @@ async fn refuses_third_key_at_new_address() {
     assert_eq!(stranger.transcript(), [""; 0]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn finishes_interrupted_swap() {
-    for (before, config) in [(FIVE, plain("a2 b1 c3 d4 e5")), (THREE, from_survivor("a2 b1 c3"))] {
-        let (network, terraform) = moved(before, SWAP).await;
-        network.machines.keep_checkpoints();
-        terraform.clone().apply(&network, Some(&config)).await.unwrap();
-        let checkpoints = network.machines.checkpoints();
-        let updates = checkpoints.iter().filter(|it| it.next.contains(": Update("));
-        for checkpoint in some(&checkpoints, 3).chain(updates.skip(1)) {
-            let network = Network { machines: checkpoint.resume(), moves: SWAP };
-            converge(&network, &mut terraform.clone(), &config).await;
-        }
-    }
-}
-
 /// The members that the restore starts form a quorum. They must stop before the copy, or later writes would be lost.
 #[tokio::test(start_paused = true)]
 async fn restores_despite_quorum_of_started_survivors() {
@@ -165,4 +150,26 @@ async fn restores_despite_quorum_of_started_survivors() {
     let before_copy = changes[earlier..].iter().take_while(|it| !it.contains("keep a snapshot"));
     let stop = format!(": stop {UNIT}");
     assert_eq!(before_copy.filter(|it| it.ends_with(&stop)).count(), 3, "{changes:#?}");
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "takes minutes to hours")]
+    async fn finishes_interrupted_swap() {
+        for (before, config) in
+            [(FIVE, plain("a2 b1 c3 d4 e5")), (THREE, from_survivor("a2 b1 c3"))]
+        {
+            let (network, terraform) = moved(before, SWAP).await;
+            network.machines.keep_checkpoints();
+            terraform.clone().apply(&network, Some(&config)).await.unwrap();
+            let checkpoints = network.machines.checkpoints();
+            let updates = checkpoints.iter().filter(|it| it.next.contains(": Update("));
+            for checkpoint in some(&checkpoints, 3).chain(updates.skip(1)) {
+                let network = Network { machines: checkpoint.resume(), moves: SWAP };
+                converge(&network, &mut terraform.clone(), &config).await;
+            }
+        }
+    }
 }

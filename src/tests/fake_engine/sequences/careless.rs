@@ -35,23 +35,31 @@ const ROUNDS: usize = 4;
 /// The number of edits that the operator tries in a round, until a plan passes.
 const ATTEMPTS: usize = 3;
 
-/// These seeds fail without, in this order: the guard for a restore that has switched to its data, the memory of a dispute, and the fresh
-/// snapshot before an upgrade.
-#[test]
-fn passes_fixed_seeds() {
-    run([312, 26, 20]);
+mod ci {
+    use super::*;
+
+    /// These seeds fail without, in this order: the guard for a restore that has switched to its data, the memory of a dispute, and the fresh
+    /// snapshot before an upgrade.
+    #[test]
+    fn passes_fixed_seeds() {
+        run([312, 26, 20]);
+    }
 }
 
-#[test]
-#[ignore = "run by `make soak`"]
-fn passes_even_seeds_below_500() {
-    run((0..500).step_by(2)).assert_is_varied();
-}
+mod soak {
+    use super::*;
 
-#[test]
-#[ignore = "run by `make soak`"]
-fn passes_odd_seeds_below_500() {
-    run((1..500).step_by(2)).assert_is_varied();
+    #[test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "takes minutes to hours")]
+    fn passes_even_seeds_below_500() {
+        run((0..500).step_by(2)).assert_is_varied();
+    }
+
+    #[test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "takes minutes to hours")]
+    fn passes_odd_seeds_below_500() {
+        run((1..500).step_by(2)).assert_is_varied();
+    }
 }
 
 /// The number of times that each kind of event has happened.

@@ -15,17 +15,25 @@ use crate::engine::CLUSTER_LOCK;
 
 const ETCD: &str = "etcd-prod.service";
 
-/// These seeds fail without the check of a restore's source (0), without the rule for removed entries (3), and if the alarm decides
-/// which member is corrupt (2, 7).
-#[test]
-fn passes_fixed_seeds() {
-    sequences::run([0, 2, 3, 7], 0, with_hazards);
+mod ci {
+    use super::*;
+
+    /// These seeds fail without the check of a restore's source (0), without the rule for removed entries (3), and if the alarm decides
+    /// which member is corrupt (2, 7).
+    #[test]
+    fn passes_fixed_seeds() {
+        sequences::run([0, 2, 3, 7], 0, with_hazards);
+    }
 }
 
-#[test]
-#[ignore = "run by `make soak`"]
-fn passes_seeds_below_200() {
-    sequences::run(0..200, RETRIES, with_hazards).assert_kinds_succeed(&Kind::HAZARDS, 20);
+mod soak {
+    use super::*;
+
+    #[test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "takes minutes to hours")]
+    fn passes_seeds_below_200() {
+        sequences::run(0..200, RETRIES, with_hazards).assert_kinds_succeed(&Kind::HAZARDS, 20);
+    }
 }
 
 fn with_hazards() -> InMemory {

@@ -50,54 +50,61 @@ async fn create_and_update(
 }
 
 #[tokio::test(start_paused = true)]
-async fn applies_etcd_backup_and_control_plane() {
-    let binaries = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
-    let files = binaries.iter().map(|it| format!("v1.34.4/bin/linux/amd64/{it}"));
-    let files = files.chain(["etcd-v3.6.16-linux-amd64.tar.gz".to_owned()]);
-    let checksums: serde_json::Map<_, _> =
-        files.map(|it| (it, Json::from("a".repeat(64)))).collect();
-    let provider = json!({"artifacts": {"checksums": checksums}, "recovery_identity": IDENTITY});
-    let machines = fake_stack::Machines::new(&HOSTS);
-    machines.programs().kubernetes.skips_delays = true;
-    let resources = [
-        erase_resource(OnHosts(EtcdCluster)),
-        erase_resource(OnHosts(EtcdBackup)),
-        erase_resource(OnHosts(ControlPlane)),
-    ];
-    let [mut etcd, mut backup, mut control_plane] =
-        resources.map(|it| Terraform::new(it, provider.clone()));
-    let named = |name: &str, failures: Vec<String>| -> Vec<String> {
-        failures.iter().map(|it| format!("{name}: {it}")).collect()
-    };
-
-    let config = json!({"name": "prod", "version": "3.6.16", "members": hosts("a b c")});
-    let configs = (config, json!({"election_timeout": "2s"}));
-    let found = Box::pin(create_and_update(&mut etcd, &machines, configs, None)).await;
-    let mut failures = named("etcd", found);
-    let access = etcd.stored.as_ref().unwrap().state.get("access").unwrap();
-
-    let config = json!({
-        "name": "manual", "schedule": "0 0 1 1 *", "directory": "/srv/etcd",
-        "retention": {"last": 3}, "triggers": {"now": "1"},
-    });
-    let (configs, input) = ((config, json!({"triggers": {"now": "2"}})), Some(("cluster", access)));
-    let found = Box::pin(create_and_update(&mut backup, &machines, configs, input)).await;
-    failures.extend(named("backup", found));
-
-    let config = json!({
-        "name": "prod", "version": "1.34.4", "endpoint": "api.example.test:6443",
-        "shutdown_delay": "0s", "nodes": hosts("a b"), "recovery_recipients": [RECIPIENT],
-    });
-    let (configs, input) = ((config, json!({"nodes": hosts("a b c")})), Some(("etcd", access)));
-    let found = Box::pin(create_and_update(&mut control_plane, &machines, configs, input)).await;
-    failures.extend(named("control plane", found));
-    assert_none(&failures);
-}
-
-#[tokio::test(start_paused = true)]
 async fn applies_load_balancer() {
     let machines = load_balancer::fake::Machines::new(&["192.0.2.11", "192.0.2.12", "192.0.2.13"]);
     let mut terraform = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
     let configs = (balancer(), json!({"nodes": hosts("k l m")}));
     assert_none(&Box::pin(create_and_update(&mut terraform, &machines, configs, None)).await);
+}
+
+mod ci {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn applies_etcd_backup_and_control_plane() {
+        let binaries = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+        let files = binaries.iter().map(|it| format!("v1.34.4/bin/linux/amd64/{it}"));
+        let files = files.chain(["etcd-v3.6.16-linux-amd64.tar.gz".to_owned()]);
+        let checksums: serde_json::Map<_, _> =
+            files.map(|it| (it, Json::from("a".repeat(64)))).collect();
+        let provider =
+            json!({"artifacts": {"checksums": checksums}, "recovery_identity": IDENTITY});
+        let machines = fake_stack::Machines::new(&HOSTS);
+        machines.programs().kubernetes.skips_delays = true;
+        let resources = [
+            erase_resource(OnHosts(EtcdCluster)),
+            erase_resource(OnHosts(EtcdBackup)),
+            erase_resource(OnHosts(ControlPlane)),
+        ];
+        let [mut etcd, mut backup, mut control_plane] =
+            resources.map(|it| Terraform::new(it, provider.clone()));
+        let named = |name: &str, failures: Vec<String>| -> Vec<String> {
+            failures.iter().map(|it| format!("{name}: {it}")).collect()
+        };
+
+        let config = json!({"name": "prod", "version": "3.6.16", "members": hosts("a b c")});
+        let configs = (config, json!({"election_timeout": "2s"}));
+        let found = Box::pin(create_and_update(&mut etcd, &machines, configs, None)).await;
+        let mut failures = named("etcd", found);
+        let access = etcd.stored.as_ref().unwrap().state.get("access").unwrap();
+
+        let config = json!({
+            "name": "manual", "schedule": "0 0 1 1 *", "directory": "/srv/etcd",
+            "retention": {"last": 3}, "triggers": {"now": "1"},
+        });
+        let (configs, input) =
+            ((config, json!({"triggers": {"now": "2"}})), Some(("cluster", access)));
+        let found = Box::pin(create_and_update(&mut backup, &machines, configs, input)).await;
+        failures.extend(named("backup", found));
+
+        let config = json!({
+            "name": "prod", "version": "1.34.4", "endpoint": "api.example.test:6443",
+            "shutdown_delay": "0s", "nodes": hosts("a b"), "recovery_recipients": [RECIPIENT],
+        });
+        let (configs, input) = ((config, json!({"nodes": hosts("a b c")})), Some(("etcd", access)));
+        let found =
+            Box::pin(create_and_update(&mut control_plane, &machines, configs, input)).await;
+        failures.extend(named("control plane", found));
+        assert_none(&failures);
+    }
 }

@@ -191,62 +191,6 @@ async fn plans_etcd_restores_and_rotations() {
 }
 
 #[tokio::test]
-async fn plans_control_plane() {
-    let kubeconfig = json!({"kubeconfig_wo": "kind: Config", "kubeconfig_wo_version": 1});
-    let policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n- level: Metadata\n";
-    let key = KeyPair::generate().unwrap();
-    let params = CertificateParams::new(["k8s.example.test".to_owned()]).unwrap();
-    let serving = json!({
-        "certificate": params.self_signed(&key).unwrap().pem(), "names": ["k8s.example.test"],
-        "private_key_wo": key.serialize_pem(), "private_key_wo_version": 1,
-    });
-    let jwt = json!({
-        "issuer": {"url": "https://login.example.test", "audiences": ["kubernetes"]},
-        "claim_mappings": {"username": {"claim": "email", "prefix": ""}},
-        "claim_validation_rules": [{"claim": "team", "required_value": "ops"}],
-    });
-    let webhook = edited(kubeconfig.clone(), &json!({"name": "policy", "timeout": "5s"}));
-    let admission = edited(kubeconfig.clone(), &json!({"pod_security": {"enforce": "baseline"}}));
-    let config = json!({
-        "name": "prod", "version": "1.34.4", "endpoint": "192.0.2.100:443", "port": 443,
-        "etcd": etcd(json!({})), "etcd_prefix": "/prod", "nodes": named_hosts("a b"),
-        "service_cidrs": ["10.244.0.0/16"], "pod_cidrs": ["10.96.0.0/25"],
-        "controller_manager": {"extra_args": ["--node-cidr-mask-size=27"]},
-        "cluster_domain": "prod.internal", "service_account_issuer": "https://oidc.example.test",
-        "api_server": {"environment_wo": {"TOKEN": "x"}, "environment_wo_version": 1},
-        "audit": {"policy": policy, "webhook": kubeconfig}, "admission": admission,
-        "encryption_at_rest": "kms", "kms": {"socket": "/run/kms/plugin.sock"},
-        "authentication": {"jwt": [jwt]}, "authorization": {"webhooks": [webhook]},
-        "tls_cipher_suites": ["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"], "metrics": "node",
-        "ca": own_ca(), "serving_certificates": [serving], "recovery_recipients": [RECIPIENT],
-    });
-    let update = json!({"version": "1.34.5", "nodes": named_hosts("a c")});
-    let edits = [("create", json!({})), ("update", update)];
-    assert_none(&failures(erase_resource(OnHosts(ControlPlane)), config, &edits).await);
-}
-
-#[tokio::test]
-async fn plans_control_plane_rotations() {
-    // This policy is accepted only because no API server reads it.
-    let unused = "apiVersion: audit.k8s.io/v1beta1\nkind: Policy\nrules:\n- level: Metadata\n";
-    let config = json!({
-        "name": "prod", "version": "1.34.4", "endpoint": "api.example.test:6443",
-        "etcd": etcd(json!({})), "nodes": forwarded_hosts("a b"),
-        "service_cidrs": ["fd00::/112"], "pod_cidrs": ["fd01::/56"],
-        "audit_log": false, "audit": {"policy": unused},
-        "recovery_recipients": [RECIPIENT], "rotations": {"service_account_key": 2},
-        "trust_previous_service_account_key": false,
-    });
-    let rotations = json!({"service_account_key": 2, "encryption_key": 2, "ca": 2});
-    let edits = [
-        ("create", json!({})),
-        ("trust the previous key again", json!({"trust_previous_service_account_key": true})),
-        ("rotate", json!({"rotations": rotations})),
-    ];
-    assert_none(&failures(erase_resource(OnHosts(ControlPlane)), config, &edits).await);
-}
-
-#[tokio::test]
 async fn plans_load_balancer() {
     let mut nodes = named_hosts("a b");
     (nodes["a"]["priority"], nodes["a"]["interface"]) = (json!(200), json!("eth1"));
@@ -358,4 +302,65 @@ async fn plans_kubeconfig_file() {
         ("rewrite", json!({"user": "ada", "ttl": "1h"})),
     ];
     assert_none(&failures(erase_resource(KubeconfigFile), config, &edits).await);
+}
+
+mod ci {
+    use super::*;
+
+    #[tokio::test]
+    async fn plans_control_plane() {
+        let kubeconfig = json!({"kubeconfig_wo": "kind: Config", "kubeconfig_wo_version": 1});
+        let policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n- level: Metadata\n";
+        let key = KeyPair::generate().unwrap();
+        let params = CertificateParams::new(["k8s.example.test".to_owned()]).unwrap();
+        let serving = json!({
+            "certificate": params.self_signed(&key).unwrap().pem(), "names": ["k8s.example.test"],
+            "private_key_wo": key.serialize_pem(), "private_key_wo_version": 1,
+        });
+        let jwt = json!({
+            "issuer": {"url": "https://login.example.test", "audiences": ["kubernetes"]},
+            "claim_mappings": {"username": {"claim": "email", "prefix": ""}},
+            "claim_validation_rules": [{"claim": "team", "required_value": "ops"}],
+        });
+        let webhook = edited(kubeconfig.clone(), &json!({"name": "policy", "timeout": "5s"}));
+        let admission =
+            edited(kubeconfig.clone(), &json!({"pod_security": {"enforce": "baseline"}}));
+        let config = json!({
+            "name": "prod", "version": "1.34.4", "endpoint": "192.0.2.100:443", "port": 443,
+            "etcd": etcd(json!({})), "etcd_prefix": "/prod", "nodes": named_hosts("a b"),
+            "service_cidrs": ["10.244.0.0/16"], "pod_cidrs": ["10.96.0.0/25"],
+            "controller_manager": {"extra_args": ["--node-cidr-mask-size=27"]},
+            "cluster_domain": "prod.internal", "service_account_issuer": "https://oidc.example.test",
+            "api_server": {"environment_wo": {"TOKEN": "x"}, "environment_wo_version": 1},
+            "audit": {"policy": policy, "webhook": kubeconfig}, "admission": admission,
+            "encryption_at_rest": "kms", "kms": {"socket": "/run/kms/plugin.sock"},
+            "authentication": {"jwt": [jwt]}, "authorization": {"webhooks": [webhook]},
+            "tls_cipher_suites": ["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"], "metrics": "node",
+            "ca": own_ca(), "serving_certificates": [serving], "recovery_recipients": [RECIPIENT],
+        });
+        let update = json!({"version": "1.34.5", "nodes": named_hosts("a c")});
+        let edits = [("create", json!({})), ("update", update)];
+        assert_none(&failures(erase_resource(OnHosts(ControlPlane)), config, &edits).await);
+    }
+
+    #[tokio::test]
+    async fn plans_control_plane_rotations() {
+        // This policy is accepted only because no API server reads it.
+        let unused = "apiVersion: audit.k8s.io/v1beta1\nkind: Policy\nrules:\n- level: Metadata\n";
+        let config = json!({
+            "name": "prod", "version": "1.34.4", "endpoint": "api.example.test:6443",
+            "etcd": etcd(json!({})), "nodes": forwarded_hosts("a b"),
+            "service_cidrs": ["fd00::/112"], "pod_cidrs": ["fd01::/56"],
+            "audit_log": false, "audit": {"policy": unused},
+            "recovery_recipients": [RECIPIENT], "rotations": {"service_account_key": 2},
+            "trust_previous_service_account_key": false,
+        });
+        let rotations = json!({"service_account_key": 2, "encryption_key": 2, "ca": 2});
+        let edits = [
+            ("create", json!({})),
+            ("trust the previous key again", json!({"trust_previous_service_account_key": true})),
+            ("rotate", json!({"rotations": rotations})),
+        ];
+        assert_none(&failures(erase_resource(OnHosts(ControlPlane)), config, &edits).await);
+    }
 }

@@ -13,11 +13,12 @@ use serde_json::Value;
 
 use crate::binaries::binaries;
 use crate::lab::clients::{Clients, Lap, Place};
-use crate::lab::control_plane::{LIMIT, VERSION};
+use crate::lab::control_plane::LIMIT;
 use crate::lab::network::End;
 use crate::lab::program::run;
-use crate::lab::{Lab, cgroup, cluster};
+use crate::lab::{Lab, cgroup};
 use crate::processes::{Daemon, until_within};
+use crate::versions::{ETCD, KUBERNETES};
 
 const CONTROLLERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 const PEER_PORT: u16 = 2380;
@@ -349,7 +350,7 @@ impl Topology<'_> {
         let kubeconfig = format!("--kubeconfig={}", self.kubeconfig.display());
         let cache = format!("--cache-dir={}/cache", self.lab.directory().display());
         let common = [&kubeconfig, &cache, "--namespace=kube-system", "--request-timeout=3s"];
-        let program = binaries("kubernetes", VERSION).unwrap().join("kubectl");
+        let program = binaries("kubernetes", KUBERNETES.as_str()).unwrap().join("kubectl");
         run(program.to_str().unwrap(), &[&common, arguments].concat())
     }
 
@@ -364,7 +365,7 @@ impl Topology<'_> {
             .collect();
         let endpoints = format!("--endpoints={}", endpoints.join(","));
         let common = [files[0].as_str(), &files[1], &files[2], &endpoints];
-        let program = binaries("etcd", cluster::VERSION).unwrap().join("etcdctl");
+        let program = binaries("etcd", ETCD).unwrap().join("etcdctl");
         run(program.to_str().unwrap(), &[&common, arguments].concat())
     }
 }

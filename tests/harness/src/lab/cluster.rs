@@ -14,14 +14,9 @@ use crate::engine::Engine;
 use crate::lab::Lab;
 use crate::lab::program::run;
 use crate::paths;
+use crate::versions::ETCD;
 use crate::workspace::Workspace;
 
-/// The etcd versions that the lab has, each the latest of its minor.
-pub const VERSIONS: [&str; 3] = ["3.5.35", "3.6.16", "3.7.4"];
-/// The version that most tests run.
-pub const VERSION: &str = VERSIONS[2];
-/// The patch release before [`VERSION`].
-pub const OLDER_PATCH: &str = "3.7.3";
 /// The usual three members, on the first three hosts.
 pub const ABC: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
 /// The argument that allows a destroy.
@@ -61,7 +56,7 @@ impl Cluster {
     pub fn on(lab: Lab, engine: Engine, user: &str, key: &str) -> Self {
         let artifacts = lab.directory().join("artifacts");
         fs::create_dir(&artifacts).unwrap();
-        let programs = offer(&artifacts, VERSION);
+        let programs = offer(&artifacts, ETCD);
         let block = format!(
             "terraform {{\n  required_providers {{\n    ha = {{ source = \"terraform-ha/ha\" }}\n  }}\n}}\n\
              provider \"ha\" {{\n  ssh = {{\n    user = \"{user}\"\n    {key}\n    known_hosts_file = \"{}\"\n    \
@@ -86,9 +81,9 @@ impl Cluster {
         self.lab.directory().join("artifacts")
     }
 
-    /// Adds versions of etcd to the artifacts, which have only [`VERSION`] at first.
+    /// Adds versions of etcd to the artifacts, which have only [`ETCD`] at first.
     pub fn offer_etcd(&self, versions: &[&str]) {
-        for version in versions.iter().filter(|it| **it != VERSION) {
+        for version in versions.iter().filter(|it| **it != ETCD) {
             offer(&self.artifacts(), version);
         }
     }
@@ -199,7 +194,7 @@ pub fn written(key: &str, host: usize) -> Written<'_> {
 
 /// Links the archive of a version into `directory`, and adds it to the checksum file there. Returns the directory with its binaries.
 fn offer(directory: &Path, version: &str) -> PathBuf {
-    let home = run(&paths::script("lab/binaries"), &["etcd", version]).unwrap();
+    let home = run(&paths::script("tools/fetch"), &["etcd", version]).unwrap();
     let home = PathBuf::from(home.trim());
     let mut sums =
         File::options().create(true).append(true).open(directory.join("SHA256SUMS")).unwrap();

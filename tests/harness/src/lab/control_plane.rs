@@ -8,15 +8,10 @@ use std::time::Duration;
 
 use crate::binaries::COMPONENTS;
 use crate::engine::Engine;
-use crate::lab::cluster::{Cluster, VERSION as ETCD};
+use crate::lab::cluster::Cluster;
 use crate::paths;
 use crate::processes::until_within;
-
-/// The version of Kubernetes that most tests run.
-pub const VERSION: &str = "1.37.3";
-
-/// A release of the minor version before [`VERSION`].
-pub const PREVIOUS: &str = "1.36.3";
+use crate::versions::{ETCD, KUBERNETES};
 
 /// Timeout for readiness. Three hosts start at once on two cores.
 pub const LIMIT: Duration = Duration::from_mins(2);
@@ -36,7 +31,7 @@ impl ControlPlaneEnv {
     /// Adds the binaries of Kubernetes to the artifacts of an etcd cluster.
     pub fn on(on: Cluster) -> Self {
         let control_plane = Self { on };
-        control_plane.offer(VERSION);
+        control_plane.offer(KUBERNETES.as_str());
         control_plane
     }
 
@@ -45,9 +40,9 @@ impl ControlPlaneEnv {
         self.offer_of("kubernetes", version);
     }
 
-    /// Like [`Self::offer`], for any name that `scripts/lab/binaries` knows.
+    /// Like [`Self::offer`], for any name that `scripts/tools/fetch` knows.
     pub fn offer_of(&self, name: &str, version: &str) {
-        self.offer_output_of("lab/binaries", &[name, version]);
+        self.offer_output_of("tools/fetch", &[name, version]);
     }
 
     /// Adds the files in the directory that a script prints to the artifacts.
@@ -72,7 +67,7 @@ impl ControlPlaneEnv {
         self.on.at.config(&format!(
             "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
              deletion_protection = false\n  members = {{\n{member}  }}\n}}\n\
-             resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
+             resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{KUBERNETES}\"\n  \
              endpoint = \"{endpoint}:6443\"\n  etcd = ha_etcd_cluster.this.access\n  \
              deletion_protection = false\n  {more}\n  nodes = {{\n{nodes}  }}\n}}\n"
         ));

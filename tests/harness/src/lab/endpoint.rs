@@ -12,9 +12,10 @@ use rustix::process::{Signal, kill_process};
 use crate::backend::Caller;
 use crate::engine::Engine;
 use crate::lab::Lab;
-use crate::lab::cluster::{Cluster, VERSION as ETCD};
-use crate::lab::control_plane::{ControlPlaneEnv, VERSION};
+use crate::lab::cluster::Cluster;
+use crate::lab::control_plane::ControlPlaneEnv;
 use crate::processes::{until, until_within};
+use crate::versions::{ETCD, KUBERNETES};
 
 /// The keys and hosts of the API servers. Each host also has an etcd member.
 pub const SERVERS: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
@@ -63,7 +64,7 @@ impl EndpointEnv {
         self.control_plane.on.at.config(&format!(
             "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
              deletion_protection = false\n  members = {{\n{servers}  }}\n}}\n\
-             resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
+             resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{KUBERNETES}\"\n  \
              endpoint = \"{virtual_ip}:6443\"\n  etcd = ha_etcd_cluster.this.access\n  \
              deletion_protection = false\n  {more}\n  nodes = {{\n{servers}  }}\n}}\n\
              resource \"ha_load_balancer\" \"this\" {{\n  name = \"api\"\n  port = 6443\n  metrics_port = {METRICS_PORT}\n  \

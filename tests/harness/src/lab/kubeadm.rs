@@ -7,10 +7,9 @@ use serde_json::{Value, json};
 
 use crate::binaries::binaries;
 use crate::lab::Lab;
-use crate::lab::cluster::VERSION as ETCD;
-use crate::lab::control_plane::VERSION;
 use crate::lab::program::run;
 use crate::paths;
+use crate::versions::{ETCD, KUBERNETES};
 
 /// The unit from the kubeadm packages, with the additional flags that a lab host needs.
 const KUBELET: &str = "[Service]
@@ -34,7 +33,7 @@ const TOKEN: &str = "lab000.0123456789abcdef";
 /// Installs containerd, the kubelet, kubeadm and the images of pods on a host of [`Lab::with_nodes`]. The image of kube-proxy has the
 /// version of the control plane, which may be newer than the kubelet.
 pub fn install(lab: &Lab, host: usize, control_plane_version: &str) {
-    let (root, node) = (lab.hosts[host].root(), binaries("node", VERSION).unwrap());
+    let (root, node) = (lab.hosts[host].root(), binaries("node", KUBERNETES.as_str()).unwrap());
     for binary in ["kubelet", "kubeadm"] {
         fs::copy(node.join(binary), root.join("usr/bin").join(binary)).unwrap();
     }
@@ -61,7 +60,7 @@ pub struct Kubeadm<'a> {
 impl<'a> Kubeadm<'a> {
     /// Creates the handle without changing any host.
     pub fn new(lab: &'a Lab) -> Self {
-        Self { lab, kubectl: binaries("kubernetes", VERSION).unwrap().join("kubectl") }
+        Self { lab, kubectl: binaries("kubernetes", KUBERNETES.as_str()).unwrap().join("kubectl") }
     }
 
     /// Installs the software of control plane hosts, on all of them at once.
@@ -69,8 +68,8 @@ impl<'a> Kubeadm<'a> {
         thread::scope(|scope| {
             for &host in hosts {
                 scope.spawn(move || {
-                    install(self.lab, host, VERSION);
-                    import(self.lab, host, "lab/kubeadm-images", &[VERSION, ETCD]);
+                    install(self.lab, host, KUBERNETES.as_str());
+                    import(self.lab, host, "lab/kubeadm-images", &[KUBERNETES.as_str(), ETCD]);
                 });
             }
         });
@@ -85,7 +84,7 @@ impl<'a> Kubeadm<'a> {
                 "bootstrapTokens": [{ "token": TOKEN }], "certificateKey": certificate_key(),
             }),
             json!({
-                "apiVersion": version, "kind": "ClusterConfiguration", "kubernetesVersion": VERSION,
+                "apiVersion": version, "kind": "ClusterConfiguration", "kubernetesVersion": KUBERNETES.as_str(),
                 "controlPlaneEndpoint": lab.virtual_ip(), "networking": { "podSubnet": "10.244.0.0/16" }, "dns": { "imageTag": "v1.13.1" },
             }),
             json!({ "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "conntrack": { "maxPerCore": 0 } }),

@@ -9,11 +9,11 @@ use crate::engine::Engine;
 use crate::lab::Lab;
 use crate::lab::clients::Place;
 use crate::lab::cluster::Cluster;
-use crate::lab::control_plane::VERSION;
 use crate::lab::program::run;
 use crate::lab::stacked::Stacked;
 use crate::paths;
 use crate::processes::until_within;
+use crate::versions::KUBERNETES;
 
 /// The image of the sample application.
 pub const IMAGE: &str = "registry.k8s.io/e2e-test-images/agnhost:2.56";
@@ -51,7 +51,7 @@ pub fn pool() -> Value {
             },
         },
         "container_runtime": { "config": "restrict_oom_score_adj = true\r\n" },
-        "image_archives": archives(VERSION),
+        "image_archives": archives(KUBERNETES.as_str()),
     })
 }
 
@@ -59,7 +59,7 @@ impl Stacked {
     /// Starts hosts that can become nodes. Returns `None` if this machine cannot run a lab.
     pub fn with_nodes(engine: Engine, hosts: usize) -> Option<Self> {
         let on = Self::on(Lab::with_nodes(hosts)?, engine);
-        on.env.control_plane.offer_of("node", VERSION);
+        on.env.control_plane.offer_of("node", KUBERNETES.as_str());
         Some(on)
     }
 

@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use crate::engine::Engine;
 use crate::lab::Lab;
 use crate::lab::availability::Topology;
-use crate::lab::cluster::VERSION as ETCD;
-use crate::lab::control_plane::VERSION;
 use crate::lab::endpoint::{EndpointEnv, METRICS_PORT};
 use crate::paths;
 use crate::processes::until;
 use crate::release::Release;
+use crate::versions::{ETCD, KUBERNETES};
 use crate::workspace::Workspace;
 
 /// The suite of the hosts: Debian 13.
@@ -113,7 +112,7 @@ provider "ha" {{
     /// Configures the module on these hosts, under their host names, and installs it. `lost` lists the hosts for `lost_hosts`, and `more`
     /// has further arguments of the module.
     pub fn configure(&self, hosts: &[usize], lost: &[usize], more: &str) {
-        self.configure_versions([ETCD, VERSION], hosts, lost, more);
+        self.configure_versions([ETCD, KUBERNETES.as_str()], hosts, lost, more);
     }
 
     /// Like [`Self::configure`], with these versions of etcd and Kubernetes.

@@ -9,6 +9,7 @@ use base64::prelude::BASE64_STANDARD;
 use harness::engine::Engine;
 use harness::local_control_plane::ControlPlaneEnv;
 use harness::processes::until_within;
+use harness::versions::fill;
 use planner::pki::Certificate;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
@@ -21,7 +22,7 @@ const RESTORE: &str =
 const POOL: &str = r#"resource "ha_node_pool" "this" {
   name          = "workers"
   control_plane = ha_control_plane.this.access
-  version       = "1.37.3"
+  version       = "@KUBERNETES@"
   nodes         = {}
 }
 "#;
@@ -61,75 +62,6 @@ fn aggregated_cas(on: &ControlPlaneEnv) -> Vec<String> {
     bundles.into_iter().flatten().flat_map(|it| it.common_names).collect()
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn removes_retired_cas_from_aggregated_servers() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    configure(&on, "", "", BACKUP);
-    on.apply();
-    let first = config_map(&on, CONFIG_MAP);
-    let rotated = "rotations = { ca = 2, front_proxy_ca = 2 }";
-    configure(&on, rotated, "", BACKUP);
-    on.apply();
-    assert_eq!(aggregated_cas(&on).len(), 4, "the previous CAs are valid during the rotation");
-
-    let ended = format!("{rotated}\ntrust_previous_ca = false");
-    let current = ["kubernetes-prod ca 2", "kubernetes-prod front-proxy-ca 2"];
-    configure(&on, &ended, "", BACKUP);
-    on.apply_until_clean();
-    assert_eq!(aggregated_cas(&on), current);
-
-    // An earlier provider version leaves retired CAs, and so does an apply that is interrupted before its last step.
-    patch_config_map(&on, CONFIG_MAP, &first);
-    let processes = on.components("a");
-    on.apply().prints("has a retired CA").prints("remove retired CAs from the ConfigMap");
-    assert_eq!(aggregated_cas(&on), current);
-    assert_eq!(on.components("a"), processes);
-
-    configure(&on, &ended, RESTORE, BACKUP);
-    on.apply_until_clean();
-    assert_eq!(aggregated_cas(&on), current);
-}
-
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn refuses_tokens_with_reserved_names() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    let Some(dex) = Dex::start(&on) else { return };
-    // The client chooses the nonce, so each token has the requested name as its user and as its group.
-    let login = dex.authentication().replace("oidc:", "");
-    let login = login.replace("\"email\"", "\"nonce\"").replace("\"groups\"", "\"nonce\"");
-    let list_secrets = |name: &str| {
-        let token = dex.token(&on, name);
-        let output = Command::new("curl")
-            .args(["-sk", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}", "-H"])
-            .arg(format!("Authorization: Bearer {}", token.as_str().unwrap()))
-            .arg(format!("https://{}:6443/api/v1/secrets", on.address("a")))
-            .output();
-        String::from_utf8(output.unwrap().stdout).unwrap()
-    };
-    let until_status = |name: &str, status: &str| {
-        let has_status = || (list_secrets(name) == status).then_some(());
-        until_within(Duration::from_mins(2), &format!("{name} gets {status}"), has_status);
-    };
-    let warning = "OIDC tokens can claim the group ha:cluster-admins";
-    configure(&on, &login, "", "");
-    let created = on.apply();
-    until_status("anna", "403");
-    assert_eq!(list_secrets("kube-apiserver-kubelet-client"), "401");
-    assert_eq!(list_secrets("ha:cluster-admins"), "200");
-    created.prints(warning);
-    on.plan().never_prints(warning);
-
-    let processes = on.components("a");
-    configure(&on, &login.replace("{ jwt =", "{ refuse_admin_group = true, jwt ="), "", "");
-    on.apply_until_clean().never_prints(warning);
-    until_status("ha:cluster-admins", "401");
-    assert_eq!(list_secrets("anna"), "403");
-    assert_eq!(on.components("a"), processes);
-    on.kubectl("a", &["get", "secrets"]);
-}
-
 /// Writes a new CA to `NAME.crt` and `NAME.key`, and returns the argument `ca` for it.
 fn own_ca(on: &ControlPlaneEnv, name: &str) -> String {
     let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
@@ -140,61 +72,6 @@ fn own_ca(on: &ControlPlaneEnv, name: &str) -> String {
     format!(
         r#"ca = {{ certificate = file("{name}.crt"), private_key_wo = file("{name}.key"), private_key_wo_version = 1 }}"#
     )
-}
-
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn refuses_one_ca_for_api_and_etcd() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    let (api, etcd) = (own_ca(&on, "api"), own_ca(&on, "etcd"));
-    let refusal = "The control plane and etcd cannot share a CA";
-    configure(&on, &etcd, &etcd, "");
-    on.apply_fails().prints(refusal);
-    assert_eq!(on.processes("a", "kube-"), []);
-    configure(&on, &api, &etcd, "");
-    on.apply();
-
-    configure(&on, &etcd, &etcd, "");
-    on.plan_fails().prints(refusal);
-
-    let trusted_by_etcd = || fs::read(on.root("etcd").join("etc/etcd-store/ca.crt")).unwrap();
-    let before = trusted_by_etcd();
-    configure(&on, &api, &api, "");
-    on.apply_fails().prints("is the CA of the control plane \"prod\"");
-    assert_eq!(trusted_by_etcd(), before);
-    configure(&on, &api, &etcd, "");
-    on.plan_is_empty();
-}
-
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn repairs_pool_in_apply_of_restore() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    configure(&on, "", "", BACKUP);
-    on.apply();
-    // The snapshot has none of the objects of the pool.
-    let rest = format!("{BACKUP}{POOL}");
-    configure(&on, "", "", &rest);
-    on.apply();
-    configure(&on, "", RESTORE, &rest);
-    on.apply();
-    on.kubectl("a", &["-n", "kube-system", "get", "daemonset", "kube-proxy"]);
-    on.plan_is_empty();
-}
-
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn keeps_edits_of_kube_proxy_in_ca_rotation() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    configure(&on, "", "", POOL);
-    on.apply();
-    patch_config_map(&on, "kube-proxy", &json!({"config.conf": "mode: nftables"}));
-    configure(&on, "rotations = { ca = 2 }", "", POOL);
-    on.apply_until_clean();
-    let data = config_map(&on, "kube-proxy");
-    assert_eq!(data["config.conf"], "mode: nftables");
-    let cas = BASE64_STANDARD.encode(on.attributes()["ca_certificate"].as_str().unwrap());
-    assert!(data["kubeconfig.conf"].as_str().unwrap().contains(&cas));
 }
 
 /// Creates a Node object that reports its name as an address, and requests a serving certificate as its kubelet.
@@ -229,37 +106,158 @@ fn request_certificate(on: &ControlPlaneEnv, name: &str, pool_address: Option<&s
     create(request, &["--as", &user, "--as-group", "system:nodes"]);
 }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn approves_no_names_of_control_plane() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    let public = rcgen::generate_simple_self_signed(["k8s.example.test".to_owned()]).unwrap();
-    fs::write(on.path("public.crt"), public.cert.pem()).unwrap();
-    fs::write(on.path("public.key"), public.signing_key.serialize_pem()).unwrap();
-    let arguments = r#"certificates = { auto_renew = true }
-      serving_certificates = [{ certificate = file("public.crt"), private_key_wo = file("public.key"), private_key_wo_version = 1 }]"#;
-    configure(&on, arguments, "", POOL);
-    on.apply_until_clean();
-    for name in ["k8s.example.test", "kube-controller-manager", "kube-scheduler"] {
-        request_certificate(&on, name, None);
-    }
-    request_certificate(&on, "kubernetes", Some("192.0.2.31"));
-    // The approver handles requests in the order of their names, so this one comes last.
-    request_certificate(&on, "worker", Some("192.0.2.32"));
-    let condition = "jsonpath={.status.conditions[0].type}";
-    on.until_kubectl("a", &["get", "csr", "worker", "-o", condition], "Approved");
-    let approved = "jsonpath={.items[?(@.status.conditions)].metadata.name}";
-    assert_eq!(on.kubectl("a", &["get", "csr", "-o", approved]), "worker");
-}
+mod soak {
+    use super::*;
 
-#[test]
-#[ignore = "run by `make soak`, with the other tests of access"]
-fn refuses_etcd_client_with_name_of_api_server() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    let client = r#"ephemeral "ha_etcd_client" "this" {
+    #[test]
+    fn removes_retired_cas_from_aggregated_servers() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        configure(&on, "", "", BACKUP);
+        on.apply();
+        let first = config_map(&on, CONFIG_MAP);
+        let rotated = "rotations = { ca = 2, front_proxy_ca = 2 }";
+        configure(&on, rotated, "", BACKUP);
+        on.apply();
+        assert_eq!(aggregated_cas(&on).len(), 4, "the previous CAs are valid during the rotation");
+
+        let ended = format!("{rotated}\ntrust_previous_ca = false");
+        let current = ["kubernetes-prod ca 2", "kubernetes-prod front-proxy-ca 2"];
+        configure(&on, &ended, "", BACKUP);
+        on.apply_until_clean();
+        assert_eq!(aggregated_cas(&on), current);
+
+        // An earlier provider version leaves retired CAs, and so does an apply that is interrupted before its last step.
+        patch_config_map(&on, CONFIG_MAP, &first);
+        let processes = on.components("a");
+        on.apply().prints("has a retired CA").prints("remove retired CAs from the ConfigMap");
+        assert_eq!(aggregated_cas(&on), current);
+        assert_eq!(on.components("a"), processes);
+
+        configure(&on, &ended, RESTORE, BACKUP);
+        on.apply_until_clean();
+        assert_eq!(aggregated_cas(&on), current);
+    }
+
+    #[test]
+    fn refuses_tokens_with_reserved_names() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        let Some(dex) = Dex::start(&on) else { return };
+        // The client chooses the nonce, so each token has the requested name as its user and as its group.
+        let login = dex.authentication().replace("oidc:", "");
+        let login = login.replace("\"email\"", "\"nonce\"").replace("\"groups\"", "\"nonce\"");
+        let list_secrets = |name: &str| {
+            let token = dex.token(&on, name);
+            let output = Command::new("curl")
+                .args(["-sk", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}", "-H"])
+                .arg(format!("Authorization: Bearer {}", token.as_str().unwrap()))
+                .arg(format!("https://{}:6443/api/v1/secrets", on.address("a")))
+                .output();
+            String::from_utf8(output.unwrap().stdout).unwrap()
+        };
+        let until_status = |name: &str, status: &str| {
+            let has_status = || (list_secrets(name) == status).then_some(());
+            until_within(Duration::from_mins(2), &format!("{name} gets {status}"), has_status);
+        };
+        let warning = "OIDC tokens can claim the group ha:cluster-admins";
+        configure(&on, &login, "", "");
+        let created = on.apply();
+        until_status("anna", "403");
+        assert_eq!(list_secrets("kube-apiserver-kubelet-client"), "401");
+        assert_eq!(list_secrets("ha:cluster-admins"), "200");
+        created.prints(warning);
+        on.plan().never_prints(warning);
+
+        let processes = on.components("a");
+        configure(&on, &login.replace("{ jwt =", "{ refuse_admin_group = true, jwt ="), "", "");
+        on.apply_until_clean().never_prints(warning);
+        until_status("ha:cluster-admins", "401");
+        assert_eq!(list_secrets("anna"), "403");
+        assert_eq!(on.components("a"), processes);
+        on.kubectl("a", &["get", "secrets"]);
+    }
+
+    #[test]
+    fn refuses_one_ca_for_api_and_etcd() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        let (api, etcd) = (own_ca(&on, "api"), own_ca(&on, "etcd"));
+        let refusal = "The control plane and etcd cannot share a CA";
+        configure(&on, &etcd, &etcd, "");
+        on.apply_fails().prints(refusal);
+        assert_eq!(on.processes("a", "kube-"), []);
+        configure(&on, &api, &etcd, "");
+        on.apply();
+
+        configure(&on, &etcd, &etcd, "");
+        on.plan_fails().prints(refusal);
+
+        let trusted_by_etcd = || fs::read(on.root("etcd").join("etc/etcd-store/ca.crt")).unwrap();
+        let before = trusted_by_etcd();
+        configure(&on, &api, &api, "");
+        on.apply_fails().prints("is the CA of the control plane \"prod\"");
+        assert_eq!(trusted_by_etcd(), before);
+        configure(&on, &api, &etcd, "");
+        on.plan_is_empty();
+    }
+
+    #[test]
+    fn repairs_pool_in_apply_of_restore() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        configure(&on, "", "", BACKUP);
+        on.apply();
+        // The snapshot has none of the objects of the pool.
+        let rest = format!("{BACKUP}{}", fill(POOL));
+        configure(&on, "", "", &rest);
+        on.apply();
+        configure(&on, "", RESTORE, &rest);
+        on.apply();
+        on.kubectl("a", &["-n", "kube-system", "get", "daemonset", "kube-proxy"]);
+        on.plan_is_empty();
+    }
+
+    #[test]
+    fn keeps_edits_of_kube_proxy_in_ca_rotation() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        configure(&on, "", "", &fill(POOL));
+        on.apply();
+        patch_config_map(&on, "kube-proxy", &json!({"config.conf": "mode: nftables"}));
+        configure(&on, "rotations = { ca = 2 }", "", &fill(POOL));
+        on.apply_until_clean();
+        let data = config_map(&on, "kube-proxy");
+        assert_eq!(data["config.conf"], "mode: nftables");
+        let cas = BASE64_STANDARD.encode(on.attributes()["ca_certificate"].as_str().unwrap());
+        assert!(data["kubeconfig.conf"].as_str().unwrap().contains(&cas));
+    }
+
+    #[test]
+    fn approves_no_names_of_control_plane() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        let public = rcgen::generate_simple_self_signed(["k8s.example.test".to_owned()]).unwrap();
+        fs::write(on.path("public.crt"), public.cert.pem()).unwrap();
+        fs::write(on.path("public.key"), public.signing_key.serialize_pem()).unwrap();
+        let arguments = r#"certificates = { auto_renew = true }
+      serving_certificates = [{ certificate = file("public.crt"), private_key_wo = file("public.key"), private_key_wo_version = 1 }]"#;
+        configure(&on, arguments, "", &fill(POOL));
+        on.apply_until_clean();
+        for name in ["k8s.example.test", "kube-controller-manager", "kube-scheduler"] {
+            request_certificate(&on, name, None);
+        }
+        request_certificate(&on, "kubernetes", Some("192.0.2.31"));
+        // The approver handles requests in the order of their names, so this one comes last.
+        request_certificate(&on, "worker", Some("192.0.2.32"));
+        let condition = "jsonpath={.status.conditions[0].type}";
+        on.until_kubectl("a", &["get", "csr", "worker", "-o", condition], "Approved");
+        let approved = "jsonpath={.items[?(@.status.conditions)].metadata.name}";
+        assert_eq!(on.kubectl("a", &["get", "csr", "-o", approved]), "worker");
+    }
+
+    #[test]
+    fn refuses_etcd_client_with_name_of_api_server() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        let client = r#"ephemeral "ha_etcd_client" "this" {
       cluster = ha_etcd_cluster.this.access
       user    = "kube-apiserver-etcd-client"
     }"#;
-    configure(&on, "", "", client);
-    on.plan_fails().prints("reserved for API servers");
+        configure(&on, "", "", client);
+        on.plan_fails().prints("reserved for API servers");
+    }
 }

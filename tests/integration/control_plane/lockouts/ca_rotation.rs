@@ -104,164 +104,160 @@ fn interrupt_in(on: &ControlPlaneEnv, phase: &str) {
     Run::new("interrupted", &running.end_within(LIMIT)).fails();
 }
 
-#[test]
-#[ignore = "takes minutes: run by `make soak`"]
-fn leaves_proxy_before_etcd_ca_forbids_its_name() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    let uses_proxy = || {
-        let line = fs::read_to_string(format!("/proc/{}/cmdline", on.components("a")[0])).unwrap();
-        line.contains("--etcd-servers=unixs:")
-    };
-    configure(&on, &[], &[]);
-    on.apply();
-    write_secret(&on);
-    assert!(uses_proxy());
+mod soak {
+    use super::*;
 
-    let constrained = constrained_ca(&on);
-    configure(&on, &[], &[&constrained]);
-    on.apply();
-    assert!(!uses_proxy());
-    configure(&on, &[], &[&constrained, END]);
-    on.apply_until_clean();
-    assert!(reads_secret(&on, "kubeconfig"));
-    on.run(&["plan"]).succeeds().prints("does not use the etcd proxy");
-    assert!(!on.root("a").join("etc/systemd/system/kube-etcd-proxy-prod.service").exists());
-}
+    #[test]
+    fn leaves_proxy_before_etcd_ca_forbids_its_name() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        let uses_proxy = || {
+            let line =
+                fs::read_to_string(format!("/proc/{}/cmdline", on.components("a")[0])).unwrap();
+            line.contains("--etcd-servers=unixs:")
+        };
+        configure(&on, &[], &[]);
+        on.apply();
+        write_secret(&on);
+        assert!(uses_proxy());
 
-#[test]
-#[ignore = "takes minutes: run by `make soak`"]
-fn refuses_unusable_ca_and_reverses_rotation() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    configure(&on, &[], &[]);
-    on.apply();
-    write_secret(&on);
-    configure(&on, &[&constrained_ca(&on)], &[]);
-    on.plan_fails().prints("has name constraints that do not permit kubernetes");
-
-    // The control plane reverses its rotation by removing `ca`, and etcd by setting `ca` to its first CA.
-    fs::copy(on.root("etcd").join("etc/etcd-store/ca.crt"), on.path("first.crt")).unwrap();
-    configure(&on, &[&own_ca(&on, "company", |_| ())], &[ROTATE]);
-    on.apply();
-    fs::copy(on.path("kubeconfig"), on.path("new")).unwrap();
-    let first = r#"ca = { certificate = file("first.crt") }"#;
-    configure(&on, &[], &[ROTATE, first]);
-    on.apply_until_clean().prints("reverse the CA rotation");
-    assert!(["old", "new", "kubeconfig"].iter().all(|it| reads_secret(&on, it)));
-
-    configure(&on, &[END], &[ROTATE, first, END]);
-    on.apply_until_clean();
-    assert!(reads_secret(&on, "old") && reads_secret(&on, "kubeconfig"));
-    assert!(!reads_secret(&on, "new"));
-    let trusted = fs::read(on.root("etcd").join("etc/etcd-store/ca.crt")).unwrap();
-    assert_eq!(trusted, fs::read(on.path("first.crt")).unwrap());
-}
-
-#[test]
-#[ignore = "needs a second build: run by `make soak`"]
-fn leaves_phase_3_of_released_provider_with_unusable_ca() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    configure(&on, &[], &[]);
-    run_released(&on, &APPLY).succeeds();
-    write_secret(&on);
-    let ca = constrained_ca(&on);
-    configure(&on, &[&ca], &[]);
-    run_released(&on, &APPLY).succeeds();
-    configure(&on, &[&ca, END, "timeouts = { update = \"90s\" }"], &[]);
-    run_released(&on, &APPLY).fails();
-    assert!(!reads_secret(&on, "kubeconfig"));
-
-    configure(&on, &[], &[]);
-    on.apply_until_clean();
-    assert!(reads_secret(&on, "old"));
-    configure(&on, &[END], &[]);
-    on.apply_until_clean();
-    assert!(reads_secret(&on, "old") && reads_secret(&on, "kubeconfig"));
-}
-
-#[test]
-#[ignore = "waits until CAs expire: run by `make soak`"]
-fn finishes_rotation_after_previous_ca_expired() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    let expiry = SystemTime::now() + Duration::from_secs(150);
-    let [api, etcd] = expiring_cas(&on, expiry);
-    configure(&on, &[&api], &[&etcd]);
-    on.apply();
-    write_secret(&on);
-    configure(&on, &[ROTATE], &[ROTATE]);
-    on.apply();
-    wait_for_expiry(&on, expiry);
-
-    configure(&on, &[ROTATE, END], &[ROTATE, END]);
-    on.apply_until_clean().prints("restart their services: the previous CA has expired");
-    assert!(reads_secret(&on, "kubeconfig"));
-}
-
-/// Uses three etcd members, because they must reconnect to each other without a common CA.
-#[test]
-#[ignore = "waits until CAs expire: run by `make soak`"]
-fn replaces_expired_cas() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    let expiry = SystemTime::now() + Duration::from_secs(90);
-    let [api, etcd] = expiring_cas(&on, expiry);
-    let members = [("etcd", 10), ("second", 11), ("third", 12)];
-    let members = members.map(|(name, number)| on.element(name, on.number(number))).concat();
-    let members = format!("members = {{\n{members}}}");
-    configure(&on, &[&api], &[&etcd, &members]);
-    on.apply();
-    write_secret(&on);
-    wait_for_expiry(&on, expiry);
-    let refused = on.apply_fails();
-
-    configure(&on, &[ROTATE], &[ROTATE, &members]);
-    on.apply_until_clean().prints("replace the expired CA");
-    assert!(reads_secret(&on, "kubeconfig"));
-    configure(&on, &[ROTATE, END], &[ROTATE, END, &members]);
-    on.apply_until_clean();
-    assert!(reads_secret(&on, "kubeconfig"));
-    refused.prints("the CA has expired: raise `rotations.ca`");
-}
-
-#[test]
-#[ignore = "takes minutes: run by `make soak`"]
-fn keeps_ca_of_etcd_until_control_plane_follows() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    configure(&on, &[], &[]);
-    on.apply();
-    write_secret(&on);
-    configure(&on, &[], &[ROTATE]);
-    on.run(&APPLY_ETCD).succeeds();
-    configure(&on, &[], &[ROTATE, END]);
-    on.run(&APPLY_ETCD).fails().prints("still uses the previous CA of etcd on a");
-    assert!(reads_secret(&on, "kubeconfig"));
-
-    configure(&on, &[], &[ROTATE]);
-    on.apply();
-    configure(&on, &[], &[ROTATE, END]);
-    on.run(&APPLY_ETCD).succeeds();
-    assert!(reads_secret(&on, "kubeconfig"));
-}
-
-#[test]
-#[ignore = "needs a second build: run by `make soak`"]
-fn follows_etcd_after_released_provider_dropped_its_ca() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    configure(&on, &[], &[]);
-    run_released(&on, &APPLY).succeeds();
-    write_secret(&on);
-    for etcd in [&[ROTATE][..], &[ROTATE, END]] {
-        configure(&on, &[], etcd);
-        run_released(&on, &APPLY_ETCD).succeeds();
+        let constrained = constrained_ca(&on);
+        configure(&on, &[], &[&constrained]);
+        on.apply();
+        assert!(!uses_proxy());
+        configure(&on, &[], &[&constrained, END]);
+        on.apply_until_clean();
+        assert!(reads_secret(&on, "kubeconfig"));
+        on.run(&["plan"]).succeeds().prints("does not use the etcd proxy");
+        assert!(!on.root("a").join("etc/systemd/system/kube-etcd-proxy-prod.service").exists());
     }
-    on.apply_until_clean();
-    assert!(reads_secret(&on, "kubeconfig"));
-}
 
-#[test]
-#[ignore = "takes minutes: run by `make soak`"]
-fn follows_etcd_that_was_created_again_from_snapshot() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    configure(&on, &[], &[]);
-    let backup = r#"resource "ha_etcd_backup" "this" {
+    #[test]
+    fn refuses_unusable_ca_and_reverses_rotation() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        configure(&on, &[], &[]);
+        on.apply();
+        write_secret(&on);
+        configure(&on, &[&constrained_ca(&on)], &[]);
+        on.plan_fails().prints("has name constraints that do not permit kubernetes");
+
+        // The control plane reverses its rotation by removing `ca`, and etcd by setting `ca` to its first CA.
+        fs::copy(on.root("etcd").join("etc/etcd-store/ca.crt"), on.path("first.crt")).unwrap();
+        configure(&on, &[&own_ca(&on, "company", |_| ())], &[ROTATE]);
+        on.apply();
+        fs::copy(on.path("kubeconfig"), on.path("new")).unwrap();
+        let first = r#"ca = { certificate = file("first.crt") }"#;
+        configure(&on, &[], &[ROTATE, first]);
+        on.apply_until_clean().prints("reverse the CA rotation");
+        assert!(["old", "new", "kubeconfig"].iter().all(|it| reads_secret(&on, it)));
+
+        configure(&on, &[END], &[ROTATE, first, END]);
+        on.apply_until_clean();
+        assert!(reads_secret(&on, "old") && reads_secret(&on, "kubeconfig"));
+        assert!(!reads_secret(&on, "new"));
+        let trusted = fs::read(on.root("etcd").join("etc/etcd-store/ca.crt")).unwrap();
+        assert_eq!(trusted, fs::read(on.path("first.crt")).unwrap());
+    }
+
+    #[test]
+    fn leaves_phase_3_of_released_provider_with_unusable_ca() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        configure(&on, &[], &[]);
+        run_released(&on, &APPLY).succeeds();
+        write_secret(&on);
+        let ca = constrained_ca(&on);
+        configure(&on, &[&ca], &[]);
+        run_released(&on, &APPLY).succeeds();
+        configure(&on, &[&ca, END, "timeouts = { update = \"90s\" }"], &[]);
+        run_released(&on, &APPLY).fails();
+        assert!(!reads_secret(&on, "kubeconfig"));
+
+        configure(&on, &[], &[]);
+        on.apply_until_clean();
+        assert!(reads_secret(&on, "old"));
+        configure(&on, &[END], &[]);
+        on.apply_until_clean();
+        assert!(reads_secret(&on, "old") && reads_secret(&on, "kubeconfig"));
+    }
+
+    #[test]
+    fn finishes_rotation_after_previous_ca_expired() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        let expiry = SystemTime::now() + Duration::from_secs(150);
+        let [api, etcd] = expiring_cas(&on, expiry);
+        configure(&on, &[&api], &[&etcd]);
+        on.apply();
+        write_secret(&on);
+        configure(&on, &[ROTATE], &[ROTATE]);
+        on.apply();
+        wait_for_expiry(&on, expiry);
+
+        configure(&on, &[ROTATE, END], &[ROTATE, END]);
+        on.apply_until_clean().prints("restart their services: the previous CA has expired");
+        assert!(reads_secret(&on, "kubeconfig"));
+    }
+
+    /// Uses three etcd members, because they must reconnect to each other without a common CA.
+    #[test]
+    fn replaces_expired_cas() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        let expiry = SystemTime::now() + Duration::from_secs(90);
+        let [api, etcd] = expiring_cas(&on, expiry);
+        let members = [("etcd", 10), ("second", 11), ("third", 12)];
+        let members = members.map(|(name, number)| on.element(name, on.number(number))).concat();
+        let members = format!("members = {{\n{members}}}");
+        configure(&on, &[&api], &[&etcd, &members]);
+        on.apply();
+        write_secret(&on);
+        wait_for_expiry(&on, expiry);
+        let refused = on.apply_fails();
+
+        configure(&on, &[ROTATE], &[ROTATE, &members]);
+        on.apply_until_clean().prints("replace the expired CA");
+        assert!(reads_secret(&on, "kubeconfig"));
+        configure(&on, &[ROTATE, END], &[ROTATE, END, &members]);
+        on.apply_until_clean();
+        assert!(reads_secret(&on, "kubeconfig"));
+        refused.prints("the CA has expired: raise `rotations.ca`");
+    }
+
+    #[test]
+    fn keeps_ca_of_etcd_until_control_plane_follows() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        configure(&on, &[], &[]);
+        on.apply();
+        write_secret(&on);
+        configure(&on, &[], &[ROTATE]);
+        on.run(&APPLY_ETCD).succeeds();
+        configure(&on, &[], &[ROTATE, END]);
+        on.run(&APPLY_ETCD).fails().prints("still uses the previous CA of etcd on a");
+        assert!(reads_secret(&on, "kubeconfig"));
+
+        configure(&on, &[], &[ROTATE]);
+        on.apply();
+        configure(&on, &[], &[ROTATE, END]);
+        on.run(&APPLY_ETCD).succeeds();
+        assert!(reads_secret(&on, "kubeconfig"));
+    }
+
+    #[test]
+    fn follows_etcd_after_released_provider_dropped_its_ca() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        configure(&on, &[], &[]);
+        run_released(&on, &APPLY).succeeds();
+        write_secret(&on);
+        for etcd in [&[ROTATE][..], &[ROTATE, END]] {
+            configure(&on, &[], etcd);
+            run_released(&on, &APPLY_ETCD).succeeds();
+        }
+        on.apply_until_clean();
+        assert!(reads_secret(&on, "kubeconfig"));
+    }
+
+    #[test]
+    fn follows_etcd_that_was_created_again_from_snapshot() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        configure(&on, &[], &[]);
+        let backup = r#"resource "ha_etcd_backup" "this" {
       name       = "x"
       cluster    = ha_etcd_cluster.this.access
       schedule   = "0 0 1 1 *"
@@ -269,70 +265,69 @@ fn follows_etcd_that_was_created_again_from_snapshot() {
       directory  = "/srv/etcd"
       on_destroy = "keep"
     }"#;
-    on.apply();
-    write_secret(&on);
-    fs::write(on.path("backup.tf"), backup).unwrap();
-    on.apply();
-    fs::remove_file(on.path("backup.tf")).unwrap();
-    fs::create_dir(on.path("snapshots")).unwrap();
-    let mut snapshot = PathBuf::new();
-    for entry in fs::read_dir(on.root("etcd").join("srv/etcd")).unwrap().map(Result::unwrap) {
-        let copy = on.path("snapshots").join(entry.file_name());
-        if fs::copy(entry.path(), &copy).is_ok() && copy.to_string_lossy().contains(".db") {
-            snapshot = copy;
+        on.apply();
+        write_secret(&on);
+        fs::write(on.path("backup.tf"), backup).unwrap();
+        on.apply();
+        fs::remove_file(on.path("backup.tf")).unwrap();
+        fs::create_dir(on.path("snapshots")).unwrap();
+        let mut snapshot = PathBuf::new();
+        for entry in fs::read_dir(on.root("etcd").join("srv/etcd")).unwrap().map(Result::unwrap) {
+            let copy = on.path("snapshots").join(entry.file_name());
+            if fs::copy(entry.path(), &copy).is_ok() && copy.to_string_lossy().contains(".db") {
+                snapshot = copy;
+            }
         }
+        let restore = format!(
+            r#"restore = {{ generation = 1, file = "{}", discard_current_data = true }}"#,
+            snapshot.display()
+        );
+        configure(&on, &[], &[&restore]);
+        on.apply();
+
+        on.end("etcd");
+        for member in on.processes("etcd", "etcd") {
+            rustix::process::kill_process(member, Signal::KILL).unwrap();
+        }
+        fs::remove_dir_all(on.root("etcd")).unwrap();
+        fs::remove_file(on.path("terraform.tfstate")).unwrap();
+        let import = format!(
+            "import {{\n  to = ha_control_plane.this\n  id = \"prod@local:{}\"\n}}",
+            on.root("a").display()
+        );
+        fs::write(on.path("import.tf"), import).unwrap();
+        fs::remove_file(on.path("kubeconfig")).unwrap();
+        on.apply_until_clean();
+        assert!(reads_secret(&on, "old"));
     }
-    let restore = format!(
-        r#"restore = {{ generation = 1, file = "{}", discard_current_data = true }}"#,
-        snapshot.display()
-    );
-    configure(&on, &[], &[&restore]);
-    on.apply();
 
-    on.end("etcd");
-    for member in on.processes("etcd", "etcd") {
-        rustix::process::kill_process(member, Signal::KILL).unwrap();
+    #[test]
+    fn keeps_previous_ca_when_interrupted_end_is_taken_back() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        configure(&on, &[], &[]);
+        on.apply();
+        write_secret(&on);
+        configure(&on, &[ROTATE], &[]);
+        on.apply();
+        configure(&on, &[ROTATE, END], &[]);
+        interrupt_in(&on, "Switch");
+
+        configure(&on, &[ROTATE], &[]);
+        let applied = on.apply_until_clean();
+        assert!(reads_secret(&on, "old") && reads_secret(&on, "kubeconfig"));
+        applied.prints("issue certificates from the previous CA to all hosts again");
     }
-    fs::remove_dir_all(on.root("etcd")).unwrap();
-    fs::remove_file(on.path("terraform.tfstate")).unwrap();
-    let import = format!(
-        "import {{\n  to = ha_control_plane.this\n  id = \"prod@local:{}\"\n}}",
-        on.root("a").display()
-    );
-    fs::write(on.path("import.tf"), import).unwrap();
-    fs::remove_file(on.path("kubeconfig")).unwrap();
-    on.apply_until_clean();
-    assert!(reads_secret(&on, "old"));
-}
 
-#[test]
-#[ignore = "takes minutes: run by `make soak`"]
-fn keeps_previous_ca_when_interrupted_end_is_taken_back() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    configure(&on, &[], &[]);
-    on.apply();
-    write_secret(&on);
-    configure(&on, &[ROTATE], &[]);
-    on.apply();
-    configure(&on, &[ROTATE, END], &[]);
-    interrupt_in(&on, "Switch");
-
-    configure(&on, &[ROTATE], &[]);
-    let applied = on.apply_until_clean();
-    assert!(reads_secret(&on, "old") && reads_secret(&on, "kubeconfig"));
-    applied.prints("issue certificates from the previous CA to all hosts again");
-}
-
-#[test]
-#[ignore = "takes minutes: run by `make soak`"]
-fn refuses_lower_number_in_plan_after_interrupt() {
-    let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    configure(&on, &[], &[]);
-    on.apply();
-    configure(&on, &[ROTATE], &[]);
-    interrupt_in(&on, "Trust");
-    configure(&on, &[], &[]);
-    on.plan_fails().prints("set `rotations.ca` to 2 or more");
-    configure(&on, &[ROTATE], &[]);
-    on.apply_until_clean();
+    #[test]
+    fn refuses_lower_number_in_plan_after_interrupt() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        configure(&on, &[], &[]);
+        on.apply();
+        configure(&on, &[ROTATE], &[]);
+        interrupt_in(&on, "Trust");
+        configure(&on, &[], &[]);
+        on.plan_fails().prints("set `rotations.ca` to 2 or more");
+        configure(&on, &[ROTATE], &[]);
+        on.apply_until_clean();
+    }
 }

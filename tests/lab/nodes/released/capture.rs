@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs, thread};
 
+use harness::release::Release;
 use serde_json::Value;
 
 use super::{HOSTS, NodesEnv};
@@ -47,16 +48,17 @@ impl<'a> Capture<'a> {
         Self::is_requested().then_some(Self { cluster, fixtures })
     }
 
-    /// Applies, and saves the notes that the first host has only during its maintenance.
-    pub(super) fn apply(&self) {
-        let (example, note) = (&self.cluster.example, self.root(0).join(MAINTENANCE_NOTE));
+    /// Runs `apply`, and saves the files that exist only meanwhile: the first host's maintenance notes, and the unfinished creates.
+    pub(super) fn during(&self, apply: impl FnOnce() + Send) {
+        let note = self.root(0).join(MAINTENANCE_NOTE);
         thread::scope(|scope| {
-            let apply = scope.spawn(|| drop(example.apply_until_clean()));
+            let apply = scope.spawn(apply);
             while !apply.is_finished() {
                 let text = fs::read_to_string(&note).unwrap_or_default();
                 for phase in ["Begun", "Ran"].iter().filter(|it| text.contains(**it)) {
                     self.write(&format!("maintenance/{phase}"), text.as_bytes());
                 }
+                self.save_inventory("unfinished");
                 thread::sleep(Duration::from_millis(200));
             }
         });
@@ -78,7 +80,43 @@ impl<'a> Capture<'a> {
         if !report.is_empty() {
             self.write("monitor.json", report.as_bytes());
         }
+        self.save_inventory("objects");
         self.save_pool_with_drift();
+    }
+
+    /// Suspends `w1` with the release's command, saves the marks on both hosts, and resumes it.
+    pub(super) fn save_marks(&self, release: &Release) {
+        let at = &self.cluster.on.control_plane.on.at;
+        let operate = |verb| {
+            let command = at.command_of_provider_in(release.provider(), &[verb, "w1", "--yes"]);
+            at.output(verb, command).succeeds();
+        };
+        operate("suspend");
+        for (name, host) in HOSTS {
+            self.save_json_files(
+                &self.root(host).join("var/lib/ha/suspended"),
+                &format!("suspended/{name}"),
+            );
+        }
+        operate("resume");
+    }
+
+    /// Saves a directory of the inventory on the machine that runs Terraform.
+    fn save_inventory(&self, directory: &str) {
+        let home = self.cluster.on.control_plane.on.at.path("state-home/terraform-provider-ha");
+        self.save_json_files(&home.join(directory), &format!("inventory/{directory}"));
+    }
+
+    fn save_json_files(&self, from: &Path, to: &str) {
+        // During an apply, the directory and its files come and go.
+        for entry in fs::read_dir(from).into_iter().flatten().flatten() {
+            let path = entry.path();
+            if path.extension().is_some_and(|it| it == "json")
+                && let Ok(content) = fs::read(&path)
+            {
+                self.write(&format!("{to}/{}", entry.file_name().display()), &content);
+            }
+        }
     }
 
     fn save_host(&self, name: &str, host: usize) {
@@ -125,6 +163,10 @@ impl<'a> Capture<'a> {
     fn write(&self, path: &str, content: &[u8]) {
         let file = self.fixtures.join(path);
         fs::create_dir_all(file.parent().unwrap()).unwrap();
-        fs::write(file, content).unwrap();
+        // The inventory has the path of the lab's SSH key, and fixtures must not name the cache of a developer.
+        let key = self.cluster.on.lab().key();
+        let lab = key.parent().unwrap().to_str().unwrap();
+        let text = str::from_utf8(content).map(|it| it.replace(lab, "/lab"));
+        fs::write(file, text.as_ref().map_or(content, String::as_bytes)).unwrap();
     }
 }

@@ -46,37 +46,48 @@ struct Released {
     is_corrected: bool,
 }
 
-#[test]
-#[ignore = "needs a second build: run by `make soak`"]
-fn updates_4156378d_without_drain_or_restart() {
-    updates(&Released {
-        commit: "4156378d",
-        etcd: "3.6.16",
-        kubernetes: "1.34.4",
-        is_corrected: false,
-    });
-}
+mod soak {
+    use super::*;
 
-#[test]
-#[ignore = "needs a second build: run by `make soak`"]
-fn updates_1ea2cf97_without_drain_or_restart() {
-    updates(&Released {
-        commit: "1ea2cf97",
-        etcd: "3.7.4",
-        kubernetes: "1.37.3",
-        is_corrected: true,
-    });
-}
+    #[test]
+    fn updates_4156378d_without_drain_or_restart() {
+        updates(&Released {
+            commit: "4156378d",
+            etcd: "3.6.16",
+            kubernetes: "1.34.4",
+            is_corrected: false,
+        });
+    }
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn updates_f6388b61_without_drain_or_restart() {
-    updates(&Released {
-        commit: "f6388b61",
-        etcd: "3.7.4",
-        kubernetes: "1.37.3",
-        is_corrected: true,
-    });
+    #[test]
+    fn updates_1ea2cf97_without_drain_or_restart() {
+        updates(&Released {
+            commit: "1ea2cf97",
+            etcd: "3.7.4",
+            kubernetes: "1.37.3",
+            is_corrected: true,
+        });
+    }
+
+    #[test]
+    fn updates_f6388b61_without_drain_or_restart() {
+        updates(&Released {
+            commit: "f6388b61",
+            etcd: "3.7.4",
+            kubernetes: "1.37.3",
+            is_corrected: true,
+        });
+    }
+
+    #[test]
+    fn updates_c06e9272_without_drain_or_restart() {
+        updates(&Released {
+            commit: "c06e9272",
+            etcd: "3.7.4",
+            kubernetes: "1.34.3",
+            is_corrected: true,
+        });
+    }
 }
 
 fn updates(released: &Released) {
@@ -102,7 +113,7 @@ fn updates(released: &Released) {
         tolerate_full_disk(&mut env);
     }
     use_provider(&env, release.provider(), &release.agents());
-    build_cluster(&mut env, &paths::repository().join(&directory));
+    build_cluster(&mut env, &release, &paths::repository().join(&directory));
 
     let (processes_before, pods_before) = (processes(&env), pods(&env));
     let version = node_list_version(&env);
@@ -142,25 +153,31 @@ fn use_provider(env: &NodesEnv<'_>, provider: &Path, agents: &Path) {
 }
 
 /// Creates the cluster, rotates its keys, begins a rotation of its CAs, maintains its hosts and starts a sample application.
-fn build_cluster(env: &mut NodesEnv<'_>, fixtures: &Path) {
+fn build_cluster(env: &mut NodesEnv<'_>, release: &Release, fixtures: &Path) {
     let flannel =
         paths::repository().join("examples/cluster/charts/flannel/templates/flannel.yaml");
-    env.example.run_on_state("apply", &["-auto-approve"]).succeeds();
+    let create = || drop(env.example.run_on_state("apply", &["-auto-approve"]).succeeds());
+    match Capture::if_requested(env, fixtures) {
+        Some(capture) => capture.during(create),
+        None => create(),
+    }
     env.kubectl(&format!("apply -f {}", flannel.display()));
     env.kubectl("wait nodes --all --for=condition=Ready --timeout=5m");
     env.kubectl("create secret generic early --from-literal=text=kept");
 
     env.example.variables.insert("generation", "2".to_owned());
     let capture = Capture::if_requested(env, fixtures);
+    let rotate = || drop(env.example.apply_until_clean());
     match &capture {
-        Some(capture) => capture.apply(),
-        None => drop(env.example.apply_until_clean()),
+        Some(capture) => capture.during(rotate),
+        None => rotate(),
     }
     // A drain does not restart these pods, so they would trust only the previous CA.
     env.kubectl("-n kube-system delete pods -l app=flannel");
     env.kubectl("-n kube-system rollout status daemonset/kube-proxy --timeout=3m");
     if let Some(capture) = capture {
         capture.save();
+        capture.save_marks(release);
     }
 
     env.kubectl(&format!("create deployment sample --image={IMAGE} --replicas=2"));

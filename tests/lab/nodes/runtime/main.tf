@@ -8,6 +8,8 @@ terraform {
   }
 }
 
+variable "etcd_version" { type = string }
+variable "kubernetes_version" { type = string }
 variable "hosts" { type = map(string) }
 variable "nodes" { type = any }
 variable "node_pool" { type = any }
@@ -47,8 +49,8 @@ module "control_plane" {
   source = "../../../../modules/control-plane"
 
   name               = "cluster"
-  etcd_version       = "3.7.4"
-  kubernetes_version = "1.37.3"
+  etcd_version       = var.etcd_version
+  kubernetes_version = var.kubernetes_version
   endpoint           = "${one(values(var.hosts))}:6443"
 
   hosts               = { for name, address in var.hosts : name => { address = address } }

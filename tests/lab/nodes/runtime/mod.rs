@@ -12,10 +12,11 @@ use harness::lab::Lab;
 use harness::lab::endpoint::EndpointEnv;
 use harness::paths;
 use harness::run::Run;
+use harness::versions::KUBERNETES;
 use serde_json::{Value, json};
 
 use super::lifecycle::is_clean;
-use super::{NodesEnv, VERSION, pool};
+use super::{NodesEnv, pool};
 use crate::examples::example;
 
 /// The configuration, relative to the repository.
@@ -23,41 +24,45 @@ pub(super) const DIRECTORY: &str = "tests/lab/nodes/runtime";
 const WORKERS: [(&str, usize); 2] = [("w1", 1), ("w2", 2)];
 const STARTUP_TAINT: &str = "example.test/starting";
 
-#[test]
-#[ignore = "minutes: run by `make soak`"]
-fn pulls_images_and_changes_runtime() {
-    let Some(lab) = Lab::with_services(3) else { return };
-    let on = EndpointEnv::on(lab, Engine::Tofu);
-    on.control_plane.offer_of("node", VERSION);
-    let mut env = NodesEnv { on: &on, example: example(&on, DIRECTORY, &[("a", 0)]), pool: pool() };
-    configure(&mut env);
+mod soak {
+    use super::*;
 
-    // A failed check does not end the test, so that one run reports all of them.
-    let (began, mut failed) = (Instant::now(), Vec::new());
-    let mut check = |name: &'static str, body: &mut dyn FnMut()| {
-        eprintln!("{:.0?}: {name}", began.elapsed());
-        if catch_unwind(AssertUnwindSafe(body)).is_err() {
-            failed.push(name);
+    #[test]
+    fn pulls_images_and_changes_runtime() {
+        let Some(lab) = Lab::with_services(3) else { return };
+        let on = EndpointEnv::on(lab, Engine::Tofu);
+        on.control_plane.offer_of("node", KUBERNETES.as_str());
+        let mut env =
+            NodesEnv { on: &on, example: example(&on, DIRECTORY, &[("a", 0)]), pool: pool() };
+        configure(&mut env);
+
+        // A failed check does not end the test, so that one run reports all of them.
+        let (began, mut failed) = (Instant::now(), Vec::new());
+        let mut check = |name: &'static str, body: &mut dyn FnMut()| {
+            eprintln!("{:.0?}: {name}", began.elapsed());
+            if catch_unwind(AssertUnwindSafe(body)).is_err() {
+                failed.push(name);
+            }
+        };
+        check("missing address", &mut || refuses_missing_address(&mut env));
+        env.example.variables.remove("addresses");
+        check("start of ufw", &mut || enable_ufw(on.lab()));
+        let created = env.example().run_on_state("apply", &["-auto-approve"]).succeeds();
+        on.lab().ssh(2, "ufw disable");
+        check("firewall warning", &mut || warns_of_firewall(&created));
+        check("registration", &mut || registers_each_node(&env));
+        start_application(&env);
+
+        check("registries", &mut || registries::pulls_without_restart(&mut env));
+        check("containerd release", &mut || rollout::moves_to_release(&mut env));
+        check("broken runtime", &mut || rollout::stops_at_broken_runtime(&mut env));
+        check("start-up taint", &mut || assert!(!taints(&env, "w1").contains(STARTUP_TAINT)));
+        if failed.is_empty() {
+            removes_last_workers(&mut env);
         }
-    };
-    check("missing address", &mut || refuses_missing_address(&mut env));
-    env.example.variables.remove("addresses");
-    check("start of ufw", &mut || enable_ufw(on.lab()));
-    let created = env.example().run_on_state("apply", &["-auto-approve"]).succeeds();
-    on.lab().ssh(2, "ufw disable");
-    check("firewall warning", &mut || warns_of_firewall(&created));
-    check("registration", &mut || registers_each_node(&env));
-    start_application(&env);
-
-    check("registries", &mut || registries::pulls_without_restart(&mut env));
-    check("containerd release", &mut || rollout::moves_to_release(&mut env));
-    check("broken runtime", &mut || rollout::stops_at_broken_runtime(&mut env));
-    check("start-up taint", &mut || assert!(!taints(&env, "w1").contains(STARTUP_TAINT)));
-    if failed.is_empty() {
-        removes_last_workers(&mut env);
+        assert!(failed.is_empty(), "failed checks: {failed:?}");
+        eprintln!("{:.0?}: done", began.elapsed());
     }
-    assert!(failed.is_empty(), "failed checks: {failed:?}");
-    eprintln!("{:.0?}: done", began.elapsed());
 }
 
 fn configure(env: &mut NodesEnv<'_>) {

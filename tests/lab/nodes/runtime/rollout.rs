@@ -1,9 +1,10 @@
 //! Changes of the container runtime while the application serves requests.
 
+use harness::versions::{CNI_PLUGINS, CONTAINERD};
 use serde_json::json;
 
 use super::{WORKERS, application_pods, processes, registries};
-use crate::nodes::{CONTAINERD, IMAGE, NodesEnv};
+use crate::nodes::{IMAGE, NodesEnv};
 
 const MISSING_RUNC: &str = "/missing/runc";
 
@@ -26,7 +27,7 @@ pub(super) fn moves_to_release(env: &mut NodesEnv<'_>) {
         let shims = lab.ssh(host, "chmod a+x /usr/sbin/runc && pgrep -a containerd-shim");
         started.unwrap();
         assert!(shims.contains(&format!("/containerd/{CONTAINERD}/containerd-shim")), "{shims}");
-        lab.ssh(host, "/opt/cni/bin/bridge 2>&1 | grep -F v1.9.1");
+        lab.ssh(host, &format!("/opt/cni/bin/bridge 2>&1 | grep -F v{CNI_PLUGINS}"));
         env.kubectl("delete pod started --timeout=1m");
     }
     // containerd 2 pulls images with other code than containerd 1.

@@ -85,36 +85,42 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn corrects_tree_without_following_links() {
-        let dir = tempfile::tempdir().unwrap();
-        let (root, at) = (Root::open(Some(dir.path())).unwrap(), |it: &str| dir.path().join(it));
-        fs::create_dir_all(at("data/member/snap")).unwrap();
-        fs::create_dir(at("data/lost+found")).unwrap();
-        for file in ["data/member/snap/db", "linked", "pointed"] {
-            fs::write(at(file), "").unwrap();
-        }
-        fs::hard_link(at("linked"), at("data/hard")).unwrap();
-        symlink(at("pointed"), at("data/soft")).unwrap();
-        let misowned = |path: &'static str, user: &str| {
-            first_misowned(&root, &OwnedTree { path: path.into(), user: user.to_owned() })
-        };
-        assert_eq!(misowned("/data", "etcd"), None);
-        assert_eq!(misowned("/missing", "4242"), None);
-        assert_eq!(misowned("/data", "4242").unwrap(), "/data");
-        if !Owner::of_agent().user.is_root() {
-            return testkit::skipped::record_or_fail_in_ci(
-                "changing the owner of a file needs root",
-            );
-        }
+    mod ci {
+        use super::*;
 
-        let owner = Owner::named(&root, "4242", "4242").unwrap();
-        let path = HostPath::parse(b"/data").unwrap();
-        assert!(correct(&root, &path, owner).unwrap());
-        assert!(!correct(&root, &path, owner).unwrap());
-        let users = ["data/member/snap/db", "data/lost+found", "linked", "pointed"];
-        assert_eq!(users.map(|it| fs::metadata(at(it)).unwrap().uid()), [4242, 0, 0, 0]);
-        std::os::unix::fs::chown(at("data/member/snap/db"), Some(0), None).unwrap();
-        assert_eq!(misowned("/data", "4242").unwrap(), "/data/member/snap/db");
+        #[test]
+        #[cfg_attr(not(feature = "all-tests"), ignore = "needs root")]
+        fn corrects_tree_without_following_links() {
+            let dir = tempfile::tempdir().unwrap();
+            let (root, at) =
+                (Root::open(Some(dir.path())).unwrap(), |it: &str| dir.path().join(it));
+            fs::create_dir_all(at("data/member/snap")).unwrap();
+            fs::create_dir(at("data/lost+found")).unwrap();
+            for file in ["data/member/snap/db", "linked", "pointed"] {
+                fs::write(at(file), "").unwrap();
+            }
+            fs::hard_link(at("linked"), at("data/hard")).unwrap();
+            symlink(at("pointed"), at("data/soft")).unwrap();
+            let misowned = |path: &'static str, user: &str| {
+                first_misowned(&root, &OwnedTree { path: path.into(), user: user.to_owned() })
+            };
+            assert_eq!(misowned("/data", "etcd"), None);
+            assert_eq!(misowned("/missing", "4242"), None);
+            assert_eq!(misowned("/data", "4242").unwrap(), "/data");
+            if !Owner::of_agent().user.is_root() {
+                return testkit::skipped::record_or_fail_in_ci(
+                    "changing the owner of a file needs root",
+                );
+            }
+
+            let owner = Owner::named(&root, "4242", "4242").unwrap();
+            let path = HostPath::parse(b"/data").unwrap();
+            assert!(correct(&root, &path, owner).unwrap());
+            assert!(!correct(&root, &path, owner).unwrap());
+            let users = ["data/member/snap/db", "data/lost+found", "linked", "pointed"];
+            assert_eq!(users.map(|it| fs::metadata(at(it)).unwrap().uid()), [4242, 0, 0, 0]);
+            std::os::unix::fs::chown(at("data/member/snap/db"), Some(0), None).unwrap();
+            assert_eq!(misowned("/data", "4242").unwrap(), "/data/member/snap/db");
+        }
     }
 }

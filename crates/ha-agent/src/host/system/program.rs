@@ -284,25 +284,6 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn runs_with_rights_of_service() {
-        let is_root = rustix::process::geteuid().is_root();
-        let nobody = Owner { user: Uid::from_raw(65534), group: Gid::from_raw(65534) };
-        let confined = Confined {
-            file: File::open(find("sh").unwrap()).unwrap(),
-            user: is_root.then_some(nobody),
-            environment: HashMap::from([("A".to_owned(), "b c".to_owned())]),
-        };
-        let call = call("sh", &["-c", "id -u; id -G; echo $A"], b"");
-        let text = run_confined(call, confined).await.unwrap().stdout;
-        let text = String::from_utf8(text).unwrap();
-        assert!(text.ends_with("\nb c\n"), "{text}");
-        if !is_root {
-            return testkit::skipped::record_or_fail_in_ci("changing the user needs root");
-        }
-        assert!(text.starts_with("65534\n65534\n"), "{text}");
-    }
-
-    #[tokio::test]
     async fn reports_exit_status_and_text() {
         let ended = run(call("cat", &["/nonexistent"], b"")).await.unwrap();
         let text = ended.success("read it").unwrap_err().to_string();
@@ -348,5 +329,29 @@ mod tests {
     async fn truncates_endless_output() {
         let ended = run(call("head", &["-c", "3000000", "/dev/zero"], b"")).await.unwrap();
         assert_eq!((ended.stdout.len(), ended.truncated), (MAX_OUTPUT, true));
+    }
+
+    mod ci {
+        use super::*;
+
+        #[tokio::test]
+        #[cfg_attr(not(feature = "all-tests"), ignore = "needs root")]
+        async fn runs_with_rights_of_service() {
+            let is_root = rustix::process::geteuid().is_root();
+            let nobody = Owner { user: Uid::from_raw(65534), group: Gid::from_raw(65534) };
+            let confined = Confined {
+                file: File::open(find("sh").unwrap()).unwrap(),
+                user: is_root.then_some(nobody),
+                environment: HashMap::from([("A".to_owned(), "b c".to_owned())]),
+            };
+            let call = call("sh", &["-c", "id -u; id -G; echo $A"], b"");
+            let text = run_confined(call, confined).await.unwrap().stdout;
+            let text = String::from_utf8(text).unwrap();
+            assert!(text.ends_with("\nb c\n"), "{text}");
+            if !is_root {
+                return testkit::skipped::record_or_fail_in_ci("changing the user needs root");
+            }
+            assert!(text.starts_with("65534\n65534\n"), "{text}");
+        }
     }
 }

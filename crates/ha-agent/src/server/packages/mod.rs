@@ -215,6 +215,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "needs a package manager")]
     async fn queries_this_machine() {
         let root = Root::open(None).unwrap();
         let Ok(manager) = manager(&root) else {

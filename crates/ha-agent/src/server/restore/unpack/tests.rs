@@ -210,6 +210,7 @@ const COMPRESSORS: [Pack; 4] = [gzip, zstandard, xz, bzip];
 const PACKERS: [Pack; 7] = [gzip, zstandard, xz, bzip, zipped, tarred, age];
 
 #[test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs xz")]
 fn recognises_every_format_and_nesting() {
     assert_restores(&snapshot(), false);
     for (index, inner) in PACKERS.into_iter().enumerate() {
@@ -224,6 +225,7 @@ fn recognises_every_format_and_nesting() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs xz")]
 fn reads_concatenated_streams() {
     let whole = snapshot();
     for pack in COMPRESSORS {
@@ -268,6 +270,7 @@ fn needs_opt_in_for_member_file() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs xz")]
 fn refuses_truncated_file() {
     let whole = snapshot();
     for length in [100, 4096, 8192, 8192 + 32, 7 * 4096, 8 * 4096, whole.len() - 1] {
@@ -285,6 +288,7 @@ fn refuses_truncated_file() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs xz")]
 fn refuses_flipped_bit() {
     let whole = snapshot();
     for at in [0, 16, 60, 4096 + 60, 4 * 4096, 7 * 4096 + 9, whole.len() - 1] {

@@ -107,55 +107,64 @@ async fn maps_all_users_to_one() {
     assert!(client.make_directory(request).await.unwrap().into_inner().changed);
 }
 
-/// Prints a note and passes if `systemd-analyze` is not installed.
-#[test]
-fn renders_units_that_systemd_reads() {
-    let dir = tempfile::tempdir().unwrap();
-    let words = |values: &[&str]| values.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
-    let plain = Service::new("plain", "Nothing special", "/bin/true");
-    let full = Service {
-        arguments: words(&["50%", "$HOME", "${HOME}", "a b", "\"", "'", "\\", ";", "", "-x", "ä"]),
-        environment: BTreeMap::from([("A".to_owned(), "50% of \"$B\" \\n '".to_owned())]),
-        user: Some("root".to_owned()),
-        group: Some("root".to_owned()),
-        working_directory: Some("/tmp".to_owned()),
-        restart: Restart::OnFailure,
-        restart_delay: Duration::from_millis(1500),
-        reload: Some(UnitSignal::Hup),
-        start: Start::Notify,
-        after: words(&["network-online.target"]),
-        wants: words(&["network-online.target"]),
-        open_files: Some(65536),
-        hardening: Hardening::ALL.iter().copied().collect(),
-        writable: words(&["/var/lib/a b", "/var/\"'%"]),
-        capabilities: Some(words(&["CAP_NET_ADMIN", "CAP_NET_RAW"])),
-        state_directories: words(&["a", "b"]),
-        runtime_directories: words(&["a"]),
-        start_pre: vec![words(&["/bin/true", "50%"]), words(&["/bin/true"])],
-        stop_post: vec![words(&["/bin/true", "$MAINPID"])],
-        ..Service::new("full", "Everything: 100% \"so\"", "/bin/true")
-    };
-    let none = Service { capabilities: Some(Vec::new()), ..Service::new("none", "A", "/bin/true") };
-    for service in [plain, full, none] {
-        let definition = Definition::new(service).unwrap();
-        let path = dir.path().join(definition.unit());
-        fs::write(&path, render(&definition)).unwrap();
-        let verify = std::process::Command::new("systemd-analyze")
-            .args(["verify", "--man=no", "--recursive-errors=no"])
-            .arg(&path)
-            .output();
-        let Ok(verified) = verify else {
-            harness::skipped::record_or_fail_in_ci(
-                "systemd-analyze is not installed; `scripts/setup` installs it",
-            );
-            return;
+mod ci {
+    use super::*;
+
+    /// Prints a note and passes if `systemd-analyze` is not installed.
+    #[test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "needs systemd-analyze")]
+    fn renders_units_that_systemd_reads() {
+        let dir = tempfile::tempdir().unwrap();
+        let words = |values: &[&str]| values.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
+        let plain = Service::new("plain", "Nothing special", "/bin/true");
+        let full = Service {
+            arguments: words(&[
+                "50%", "$HOME", "${HOME}", "a b", "\"", "'", "\\", ";", "", "-x", "ä",
+            ]),
+            environment: BTreeMap::from([("A".to_owned(), "50% of \"$B\" \\n '".to_owned())]),
+            user: Some("root".to_owned()),
+            group: Some("root".to_owned()),
+            working_directory: Some("/tmp".to_owned()),
+            restart: Restart::OnFailure,
+            restart_delay: Duration::from_millis(1500),
+            reload: Some(UnitSignal::Hup),
+            start: Start::Notify,
+            after: words(&["network-online.target"]),
+            wants: words(&["network-online.target"]),
+            open_files: Some(65536),
+            hardening: Hardening::ALL.iter().copied().collect(),
+            writable: words(&["/var/lib/a b", "/var/\"'%"]),
+            capabilities: Some(words(&["CAP_NET_ADMIN", "CAP_NET_RAW"])),
+            state_directories: words(&["a", "b"]),
+            runtime_directories: words(&["a"]),
+            start_pre: vec![words(&["/bin/true", "50%"]), words(&["/bin/true"])],
+            stop_post: vec![words(&["/bin/true", "$MAINPID"])],
+            ..Service::new("full", "Everything: 100% \"so\"", "/bin/true")
         };
-        let reported = String::from_utf8_lossy(&verified.stderr).into_owned();
-        let name = definition.unit();
-        let errors: Vec<_> = reported.lines().filter(|it| it.contains(&name)).collect();
-        assert!(errors.is_empty() && verified.status.success(), "{reported}");
-        let environment = service::render_environment(&definition, &service::Secrets::default());
-        let read = service::parse(&definition.name, &render(&definition), &environment);
-        assert_eq!(read, Ok(definition));
+        let none =
+            Service { capabilities: Some(Vec::new()), ..Service::new("none", "A", "/bin/true") };
+        for service in [plain, full, none] {
+            let definition = Definition::new(service).unwrap();
+            let path = dir.path().join(definition.unit());
+            fs::write(&path, render(&definition)).unwrap();
+            let verify = std::process::Command::new("systemd-analyze")
+                .args(["verify", "--man=no", "--recursive-errors=no"])
+                .arg(&path)
+                .output();
+            let Ok(verified) = verify else {
+                harness::skipped::record_or_fail_in_ci(
+                    "systemd-analyze is not installed; `scripts/setup all` installs it",
+                );
+                return;
+            };
+            let reported = String::from_utf8_lossy(&verified.stderr).into_owned();
+            let name = definition.unit();
+            let errors: Vec<_> = reported.lines().filter(|it| it.contains(&name)).collect();
+            assert!(errors.is_empty() && verified.status.success(), "{reported}");
+            let environment =
+                service::render_environment(&definition, &service::Secrets::default());
+            let read = service::parse(&definition.name, &render(&definition), &environment);
+            assert_eq!(read, Ok(definition));
+        }
     }
 }

@@ -63,34 +63,6 @@ async fn removes_leftovers_of_killed_agent() {
 }
 
 #[tokio::test]
-async fn reports_full_disk_with_size() {
-    let mut host = Host::start().await;
-    let dir = host.path("etcd");
-    let Some(_disk) = SmallDisk::mount(dir.clone(), 1) else { return };
-    let whole = content(2_000_000);
-    let web = Server::start(whole.clone()).await;
-    let wanted = program("3.6.16", "tool", &whole);
-    for path in ["/file", "/unsized"] {
-        let refused = host.fetch(web.url(path), wanted.clone()).await.unwrap_err();
-        assert!(
-            refused.message().starts_with("no space for etcd 3.6.16: tool-linux-amd64 in"),
-            "{refused}"
-        );
-        assert!(names(&dir).is_empty());
-    }
-    let zeros = packed(&[("tool", &vec![0; 2_000_000])]);
-    let web = Server::start(zeros.clone()).await;
-    let members = vec![Member { path: "tool".to_owned(), name: "tool".to_owned() }];
-    let wanted = Artifact { members, ..program("3.6.16", "tool", &zeros) };
-    let refused = host.fetch(web.url("/file"), wanted).await.unwrap_err();
-    assert!(
-        refused.message().starts_with("no space for tool: 2000000 bytes are needed"),
-        "{refused}"
-    );
-    assert!(names(&dir).is_empty());
-}
-
-#[tokio::test]
 async fn keeps_current_version() {
     let mut host = Host::start().await;
     for version in ["1.0.0", "2.0.0"] {
@@ -149,4 +121,37 @@ async fn refuses_packages_on_local_host() {
     let request = FactsRequest { packages, ..FactsRequest::default() };
     let facts = host.agent.client.facts(request).await.unwrap().into_inner();
     assert_eq!(facts.packages[0].error, refused.message());
+}
+
+mod ci {
+    use super::*;
+
+    #[tokio::test]
+    #[cfg_attr(not(feature = "all-tests"), ignore = "needs root")]
+    async fn reports_full_disk_with_size() {
+        let mut host = Host::start().await;
+        let dir = host.path("etcd");
+        let Some(_disk) = SmallDisk::mount(dir.clone(), 1) else { return };
+        let whole = content(2_000_000);
+        let web = Server::start(whole.clone()).await;
+        let wanted = program("3.6.16", "tool", &whole);
+        for path in ["/file", "/unsized"] {
+            let refused = host.fetch(web.url(path), wanted.clone()).await.unwrap_err();
+            assert!(
+                refused.message().starts_with("no space for etcd 3.6.16: tool-linux-amd64 in"),
+                "{refused}"
+            );
+            assert!(names(&dir).is_empty());
+        }
+        let zeros = packed(&[("tool", &vec![0; 2_000_000])]);
+        let web = Server::start(zeros.clone()).await;
+        let members = vec![Member { path: "tool".to_owned(), name: "tool".to_owned() }];
+        let wanted = Artifact { members, ..program("3.6.16", "tool", &zeros) };
+        let refused = host.fetch(web.url("/file"), wanted).await.unwrap_err();
+        assert!(
+            refused.message().starts_with("no space for tool: 2000000 bytes are needed"),
+            "{refused}"
+        );
+        assert!(names(&dir).is_empty());
+    }
 }

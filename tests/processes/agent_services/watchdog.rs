@@ -48,6 +48,7 @@ impl Drop for Service {
 }
 
 #[test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs pgrep")]
 fn kills_hung_service_but_not_paused_host() {
     let directory = tempfile::tempdir().unwrap();
     let settings = directory.path().join("settings.json");

@@ -11,17 +11,16 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use crate::binaries::binaries;
+use crate::local_hosts::LocalHosts;
 use agent_api::ObjectStore;
 use formats::backup::{Bucket, Keys};
-use harness::binaries::binaries;
-use harness::local_hosts::LocalHosts;
 
-const VERSION: &str = "1.8.0";
-pub(crate) const BUCKET: &str = "backups";
-pub(crate) const ACCESS: &str = "hunter2-access-of-the-store";
-pub(crate) const SECRET: &str = "hunter2-secret-of-the-store";
+pub const BUCKET: &str = "backups";
+pub const ACCESS: &str = "hunter2-access-of-the-store";
+pub const SECRET: &str = "hunter2-secret-of-the-store";
 
-pub(crate) struct Gateway {
+pub struct Gateway {
     program: PathBuf,
     dir: PathBuf,
     behind: SocketAddr,
@@ -38,8 +37,8 @@ pub(crate) struct Gateway {
 
 impl Gateway {
     /// Starts the store and its proxy. Returns `None` and prints a notice if the versitygw binary is missing.
-    pub(crate) fn new(on: &LocalHosts) -> Option<Self> {
-        let home = binaries("versitygw", VERSION)?;
+    pub fn new(on: &LocalHosts) -> Option<Self> {
+        let home = binaries("versitygw", "default")?;
         let (behind, front) = ((on.number(200), 7070).into(), (on.number(201), 7070).into());
         let front: SocketAddr = front;
         let made = rcgen::generate_simple_self_signed([front.ip().to_string()]).unwrap();
@@ -73,7 +72,7 @@ impl Gateway {
         Some(found)
     }
 
-    pub(crate) fn start(&self) {
+    pub fn start(&self) {
         let child = Command::new(&self.program)
             .args(["--quiet", "--port", &self.behind.to_string()])
             .arg("--cert")
@@ -97,7 +96,7 @@ impl Gateway {
     }
 
     /// Kills the store, as a power failure would.
-    pub(crate) fn kill(&self) {
+    pub fn kill(&self) {
         if let Some(mut child) = self.running.lock().unwrap().take() {
             child.kill().unwrap();
             child.wait().unwrap();
@@ -105,16 +104,16 @@ impl Gateway {
     }
 
     /// Forwards this many more bytes to the store, and then cuts the connections.
-    pub(crate) fn cut_after(&self, bytes: i64) {
+    pub fn cut_after(&self, bytes: i64) {
         self.left.store(bytes, Ordering::SeqCst);
     }
 
-    pub(crate) fn repair(&self) {
+    pub fn repair(&self) {
         self.left.store(i64::MAX, Ordering::SeqCst);
     }
 
     /// Returns the store's settings for the provider block.
-    pub(crate) fn settings(&self) -> String {
+    pub fn settings(&self) -> String {
         format!(
             "s3 = {{ bucket = \"{BUCKET}\", endpoint = \"https://{}\", path_style = true, prefix = \"etcd/\", \
              ca_certificate = file(\"{}\") }}",
@@ -124,7 +123,7 @@ impl Gateway {
     }
 
     /// Returns the store's settings as an agent receives them.
-    pub(crate) fn message(&self) -> ObjectStore {
+    pub fn message(&self) -> ObjectStore {
         let bucket = Bucket {
             name: BUCKET.to_owned(),
             endpoint: Some(format!("https://{}", self.front)),
@@ -140,12 +139,12 @@ impl Gateway {
     }
 
     /// Returns the directory of the bucket.
-    pub(crate) fn bucket(&self) -> PathBuf {
+    pub fn bucket(&self) -> PathBuf {
         self.dir.join(BUCKET)
     }
 
     /// Returns the files of the bucket's objects, sorted by name.
-    pub(crate) fn objects(&self) -> Vec<PathBuf> {
+    pub fn objects(&self) -> Vec<PathBuf> {
         files(&self.bucket().join("etcd"))
     }
 }
@@ -162,7 +161,7 @@ impl Drop for Gateway {
 }
 
 /// Returns all files below a directory, sorted.
-pub(crate) fn files(dir: &Path) -> Vec<PathBuf> {
+pub fn files(dir: &Path) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
     let mut found = Vec::new();
     for entry in entries.flatten() {

@@ -6,10 +6,10 @@ use std::time::Instant;
 use agent_api::ServiceRequest;
 use agent_api::service_request::Action;
 use formats::service::{Restart, Start};
+use harness::agent_client::Agent;
 use tonic::Code;
 
 use crate::agent_services::host::{Host, PAST_STARTUP, TIMEOUT, UNIT, states};
-use crate::support::agent_client::Agent;
 
 #[tokio::test]
 async fn starts_service_once() {

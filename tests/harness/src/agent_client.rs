@@ -4,11 +4,11 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use crate::agents::built;
+use crate::connection::Connection;
 use agent_api::agent_client::AgentClient;
 use agent_api::lock_reply::Outcome;
 use agent_api::{Claim, HelloRequest, LockRequest};
-use harness::agents::built;
-use harness::connection::Connection;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
@@ -17,14 +17,14 @@ const NONCE: &str = "0123456789abcdef";
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running agent and its client. The process is killed when this is dropped.
-pub(crate) struct Agent {
-    pub(crate) process: Child,
-    pub(crate) client: AgentClient<Connection>,
+pub struct Agent {
+    pub process: Child,
+    pub client: AgentClient<Connection>,
 }
 
 impl Agent {
     /// Starts an agent for a local host in `root`, and calls `Hello`.
-    pub(crate) async fn start(root: &Path) -> Self {
+    pub async fn start(root: &Path) -> Self {
         let mut process = Command::new(built())
             .args(["serve", "--nonce", NONCE, "--root"])
             .arg(root)
@@ -44,7 +44,7 @@ impl Agent {
         Self { process, client }
     }
 
-    pub(crate) async fn lock(&mut self, name: &str) -> Claim {
+    pub async fn lock(&mut self, name: &str) -> Claim {
         let request = LockRequest { name: name.to_owned(), generation: 0 };
         match self.client.lock(request).await.unwrap().into_inner().outcome {
             Some(Outcome::Held(claim)) => claim,

@@ -381,6 +381,7 @@ async fn matches_fake_host() {
 
 /// Verifies the certificates with OpenSSL, as an independent implementation.
 #[tokio::test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs openssl")]
 async fn matches_openssl() {
     let Ok(version) = Command::new("openssl").arg("version").output() else {
         harness::skipped::record_or_fail_in_ci(

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use agent_api::service_request::Action;
 use agent_api::{FactsRequest, LogsRequest};
 use formats::service::{Restart, Signal as UnitSignal};
+use harness::agent_client::Agent;
 use tokio::time::sleep;
 
 use crate::agent_services::host::{
     Host, TIMEOUT, UNIT, id, is_running, kill, processes, stat, states,
 };
-use crate::support::agent_client::Agent;
 
 #[tokio::test]
 async fn starts_and_stops_service() {

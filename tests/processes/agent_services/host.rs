@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 use agent_api::service_request::Action;
 use agent_api::{Claim, LogsRequest, ServiceRequest, Unit};
 use formats::service::{Definition, Secrets, Service, render, render_environment};
+use harness::agent_client::Agent;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::time::sleep;
 use tonic::Status;
-
-use crate::support::agent_client::Agent;
 
 pub(crate) const UNIT: &str = "a.service";
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);

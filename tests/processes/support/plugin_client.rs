@@ -7,12 +7,12 @@
 //! ```
 
 use std::env;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::process::{ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -45,36 +45,9 @@ const COOKIE: &str = "d602bf8f470bc67ca7faa0386276bbdd4330efaf76d1a219cb4d6991ca
 /// The largest message that Terraform accepts.
 const MESSAGE_LIMIT: usize = 256 << 20;
 
-/// Builds this package's examples from the current sources, and returns the path of the named one.
-///
-/// `cargo test --test …` builds no examples, and would silently test an old one.
+/// Returns the path of an example of this package. `cargo test` and `scripts/cargo` build the examples first.
 pub(crate) fn example(name: &str) -> PathBuf {
-    static BUILT: OnceLock<()> = OnceLock::new();
-
-    let profile = harness::paths::built();
-    BUILT.get_or_init(|| build_examples(profile.file_name().unwrap()));
-    profile.join("examples").join(name)
-}
-
-fn build_examples(profile: &OsStr) {
-    // Without `CARGO`, the test and the examples were built elsewhere. `make test` builds the examples in a separate stage.
-    if env::var_os("CARGO").is_none() || env::var_os("NEXTEST_PROFILE").is_some_and(|it| it == "ci")
-    {
-        return;
-    }
-    let profile = if profile == "debug" { OsStr::new("dev") } else { profile };
-    let mut build = std::process::Command::new(harness::paths::script("cargo"));
-    build.args(["build", "--quiet", "--examples", "--profile"]).arg(profile);
-    // Cargo sets these variables for tests. The build script of ring watches them, so keeping them would rebuild nearly everything.
-    for (name, _) in env::vars_os() {
-        if name
-            .to_str()
-            .is_some_and(|it| it.starts_with("CARGO_PKG_") || it.starts_with("CARGO_MANIFEST_"))
-        {
-            build.env_remove(name);
-        }
-    }
-    assert!(build.status().unwrap().success(), "cannot build the examples");
+    harness::paths::built().join("examples").join(name)
 }
 
 /// Awaits `future`, and panics after `LIMIT`.
