@@ -183,9 +183,11 @@ image_entry() {
     images+=("{\"Config\":\"$config\",\"RepoTags\":[\"$1\"],\"Layers\":[\"layer.tar\"]}")
 }
 
+pause_image=registry.k8s.io/pause:3.10.1
+
 # pause_entry: adds a stand-in for the image of pause. Process 1 ignores SIGTERM unless it has a handler, so a plain `sleep` would delay
 # each reboot of a node by 90 seconds.
-pause_entry() { image_entry registry.k8s.io/pause:3.10.1 '"sh","-c","trap exit TERM; sleep inf & wait"'; }
+pause_entry() { image_entry "$pause_image" '"sh","-c","trap exit TERM; sleep inf & wait"'; }
 
 # pack_images FILE: writes the images added by image_entry to FILE, in the format of `docker save`.
 pack_images() {

@@ -20,5 +20,6 @@ mod cty;
 mod dns;
 mod engines;
 mod etcd;
+mod fetch;
 mod kubernetes;
 mod load_balancer;

@@ -16,7 +16,7 @@ pub const ETCD_MINORS: [&str; 3] = [env!("etcd.oldest"), env!("etcd.previous-min
 pub static KUBERNETES: Chosen = Chosen(LazyLock::new(|| {
     run(&paths::script("tools/kubernetes-version"), &[]).unwrap().trim().to_owned()
 }));
-/// The newest supported release. Tests of upgrades need it as [`KUBERNETES`], which is the default of `make soak`.
+/// The newest supported release. Tests of upgrades need it as [`KUBERNETES`], and `make soak` selects it for them.
 pub const KUBERNETES_NEWEST: &str = env!("kubernetes.newest");
 /// The patch release before [`KUBERNETES_NEWEST`].
 pub const KUBERNETES_PREVIOUS_PATCH: &str = env!("kubernetes.previous-patch");
