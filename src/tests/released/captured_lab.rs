@@ -29,6 +29,17 @@ impl Release {
         super::fixture(self.0).join(path)
     }
 
+    /// Returns the sorted paths of the fixtures in a directory, which must not be empty.
+    pub(super) fn files(self, directory: &str) -> Vec<String> {
+        let entries = fs::read_dir(self.fixture(directory)).unwrap();
+        let mut paths: Vec<_> = entries
+            .map(|it| format!("{directory}/{}", it.unwrap().file_name().display()))
+            .collect();
+        assert!(!paths.is_empty(), "{directory} is empty");
+        paths.sort();
+        paths
+    }
+
     pub(super) fn text(self, path: &str) -> String {
         fs::read_to_string(self.fixture(path)).unwrap()
     }

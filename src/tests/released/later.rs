@@ -14,6 +14,7 @@ use planner::control_plane::{Generations, Keyring, Rewrite};
 use planner::host::Owner;
 use planner::maintenance::Phase as MaintenancePhase;
 use planner::node_pool::{Files, Observed};
+use planner::operation::mark::{Mark, Purpose};
 use planner::pki::rotation::{Ca, Phase};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -37,7 +38,9 @@ use crate::attributes::etcd_access;
 use crate::engine::record::Record;
 use crate::engine::{ApprovedChanges, Fleet, Run, World as _};
 use crate::lifecycle::host_resource::HostResource;
+use crate::provider::inventory::Inventory;
 use crate::reports::explain::run;
+use crate::resources::machines::Machines;
 use crate::resources::maintenance::HostMaintenance;
 use crate::resources::node_pool::NodePool;
 use crate::resources::operations::Layers;
@@ -50,6 +53,8 @@ const SECOND: Release = Release("4156378d");
 /// The last release without the etcd proxy and the monitor.
 const THIRD: Release = Release("1ea2cf97");
 const FOURTH: Release = Release("f6388b61");
+/// The first release with `ha_machines`, suspended hosts and unfinished creates.
+const FIFTH: Release = Release("c06e9272");
 
 /// Generates the tests of one release in a module.
 macro_rules! tests_of {
@@ -79,6 +84,7 @@ macro_rules! tests_of {
 tests_of!(second, SECOND);
 tests_of!(third, THIRD);
 tests_of!(fourth, FOURTH);
+tests_of!(fifth, FIFTH);
 
 fn model<M: Model>(attributes: &Json) -> M {
     decode(&decode_state(attributes, M::schema(0).ty()).unwrap()).unwrap()
@@ -134,17 +140,44 @@ fn keeps_json<T: Serialize + DeserializeOwned>(release: Release, path: &str) {
 
 #[test]
 fn keeps_activity_of_backup() {
-    for release in [THIRD, FOURTH] {
+    for release in [THIRD, FOURTH, FIFTH] {
         keeps_json::<Activity>(release, &format!("hosts/a{}", activity_path("store", "nightly")));
     }
 }
 
 #[test]
 fn keeps_files_of_proxies_and_monitor() {
-    keeps_json::<etcd_proxy::Settings>(FOURTH, "hosts/a/etc/kubernetes-prod/etcd-proxy.json");
-    keeps_json::<ApiProxy>(FOURTH, "hosts/w1/etc/kubelet/api-proxy.json");
-    keeps_json::<Peers>(FOURTH, "hosts/a/etc/balancer-front/peers.json");
-    keeps_json::<Report>(FOURTH, "monitor.json");
+    for release in [FOURTH, FIFTH] {
+        keeps_json::<etcd_proxy::Settings>(release, "hosts/a/etc/kubernetes-prod/etcd-proxy.json");
+        keeps_json::<ApiProxy>(release, "hosts/w1/etc/kubelet/api-proxy.json");
+        keeps_json::<Peers>(release, "hosts/a/etc/balancer-front/peers.json");
+        keeps_json::<Report>(release, "monitor.json");
+    }
+}
+
+#[test]
+fn keeps_state_of_machines() {
+    keeps_object::<Machines>(&FIFTH.stored("ha_machines"));
+}
+
+#[test]
+fn keeps_marks_of_suspended_host() {
+    for host in ["a", "w1"] {
+        for path in FIFTH.files(&format!("suspended/{host}")) {
+            let mark = Mark::parse(FIFTH.text(&path).as_bytes()).unwrap();
+            assert_eq!((mark.host.as_str(), mark.purpose), ("w1", Purpose::Suspended));
+            keeps_json::<Mark>(FIFTH, &path);
+        }
+    }
+}
+
+#[test]
+fn keeps_inventory_and_unfinished_creates() {
+    let inventory = Inventory::new(&FIFTH.fixture("inventory"), Json::Null);
+    let stored =
+        |directory| -> Json { FIFTH.files(directory).iter().map(|it| FIFTH.parsed(it)).collect() };
+    assert_eq!(json!(inventory.all().unwrap()), stored("inventory/objects"));
+    assert_eq!(json!(inventory.creates().unwrap()), stored("inventory/unfinished"));
 }
 
 #[test]
