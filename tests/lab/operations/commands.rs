@@ -140,7 +140,7 @@ mod soak {
         it.clients.lap();
         operate(&it.on, &format!("suspend {name}")).succeeds();
         it.clients.await_progress();
-        super::super::assert_undisturbed("suspend", &it.clients.lap());
+        crate::operations::assert_undisturbed("suspend", &it.clients.lap());
         let on = &it.on;
         assert_eq!(running(on), "0");
         assert!(on.kubectl(&format!("get node {name}")).unwrap().contains("SchedulingDisabled"));
@@ -157,7 +157,7 @@ mod soak {
         it.clients.lap();
         operate(&it.on, &format!("resume {name}")).succeeds();
         it.clients.await_progress();
-        super::super::assert_undisturbed("resume", &it.clients.lap());
+        crate::operations::assert_undisturbed("resume", &it.clients.lap());
         let on = &it.on;
         assert_eq!(running(on), "5");
         on.until_kubectl("get nodes", |nodes| nodes.matches(" Ready ").count() == 4);
