@@ -17,6 +17,10 @@ const BY_ORDER: u32 = 0x01 | 0x08;
 /// The flag of an enabled health check (`CHK_ST_ENABLED` in `include/haproxy/check-t.h`).
 const CHECKED: u32 = 0x04;
 
+/// The values of `srv_check_status` for `L7OK` and `L4OK` (`HCHK_STATUS_…` in HAProxy's `check-t.h`).
+const PASSED_REQUEST: &str = "15";
+const PASSED_CONNECTION: &str = "6";
+
 /// Status of a running HAProxy process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
@@ -91,6 +95,12 @@ fn read(text: &str) -> Option<Status> {
         let address: IpAddr = of("srv_addr")?.parse().ok()?;
         let counted = counts.iter().find(|it| it.get("svname") == Some(&name))?;
         let order: u32 = of("srv_admin_state")?.parse().ok()?;
+        // The monitor suspends the checks of a server that is up. `show stat` then hides its state and its last result.
+        let (state, last_check) = match (*counted.get("status")?, of("srv_check_status")) {
+            ("no check", Some(PASSED_REQUEST)) => ("UP", "L7OK"),
+            ("no check", Some(PASSED_CONNECTION)) => ("UP", "L4OK"),
+            (state, _) => (state, *counted.get("check_status")?),
+        };
         let server = Server {
             endpoint: SocketAddr::new(address, of("srv_port")?.parse().ok()?),
             // 0 is stopped; 1 and 2 are starting and running.
@@ -101,8 +111,8 @@ fn read(text: &str) -> Option<Status> {
                 .and_then(|it| it.parse::<u32>().ok())
                 .is_none_or(|it| it & CHECKED != 0),
             sessions: counted.get("scur")?.parse().ok()?,
-            state: (*counted.get("status")?).to_owned(),
-            last_check: (*counted.get("check_status")?).to_owned(),
+            state: state.to_owned(),
+            last_check: last_check.to_owned(),
         };
         servers.insert(name.to_owned(), server);
     }

@@ -73,13 +73,15 @@ impl Api {
         Ok(Members { cluster, members: members.collect() })
     }
 
-    /// Returns the client addresses of the voters that have started, as a quorum knows them.
+    /// Returns the client addresses of the voters that have started, as this member knows them. [`Self::read_with_quorum`] brings the
+    /// member up to date.
     ///
     /// # Errors
-    /// The call fails or times out, the cluster has no quorum, or this member is a learner.
+    /// The call fails or times out, or this member is a learner.
     #[boxed]
     pub async fn voter_addresses(&self) -> Result<Vec<SocketAddr>, CallError> {
-        let voters = self.list().await?.members.into_iter().filter(|it| !it.is_learner);
+        let listed = ask("list the members", self.0.cluster_client().member_list()).await?.0;
+        let voters = listed.members.into_iter().filter(|it| !it.is_learner);
         let urls = voters.flat_map(|it| it.client_ur_ls);
         Ok(urls.filter_map(|it| it.strip_prefix("https://")?.parse().ok()).collect())
     }

@@ -8,8 +8,10 @@ use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
 use time::{Date, Month, OffsetDateTime, Time, UtcOffset};
+use tokio::time::timeout;
 
-use super::{Answer, Api, CallError, Request};
+use super::{Answer, Api, CallError, MAX_RESPONSE_BYTES, REQUEST_TIMEOUT, Request};
+use crate::body::Lines;
 
 /// API path of the Leases in `kube-system`.
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/";
@@ -64,7 +66,43 @@ struct Spec {
     renew_time: Option<String>,
 }
 
+#[derive(Deserialize)]
+struct Event {
+    object: Object,
+}
+
+/// A watch of one Lease.
+#[derive(Debug)]
+pub struct LeaseWatch(Lines);
+
+impl LeaseWatch {
+    /// Returns the Lease's holder, and in later calls its holder after each renewal or other change. The holder of a free Lease is empty.
+    /// Returns `None` once the watch has ended.
+    pub async fn next_holder(&mut self) -> Option<String> {
+        // The last event of a watch that fails has no Lease.
+        let event: Event = serde_json::from_slice(&self.0.next().await?).ok()?;
+        Some(event.object.spec.holder_identity)
+    }
+}
+
 impl Api {
+    /// Begins to watch the component's Lease. Unlike repeated reads, a watch does not fill the audit log.
+    ///
+    /// # Errors
+    /// The request fails.
+    #[boxed]
+    pub async fn watch_lease(&self, component: &str) -> Result<LeaseWatch, CallError> {
+        let call = format!("watch the Lease of {component}");
+        let leases = LEASES.trim_end_matches('/');
+        let path = format!("{leases}?watch=true&fieldSelector=metadata.name%3D{component}");
+        let begun = timeout(REQUEST_TIMEOUT, self.begin(&call, Method::GET, &path, None)).await;
+        let response = begun.map_err(|_| CallError::Late(call.clone()))??;
+        if response.status() != StatusCode::OK {
+            return Err(Answer::read(&call, response).await?.into_error(call));
+        }
+        Ok(LeaseWatch(Lines::new(response.into_body(), MAX_RESPONSE_BYTES)))
+    }
+
     /// Returns the component's Lease, or `None` if it was never acquired, was released, or has expired.
     ///
     /// # Errors

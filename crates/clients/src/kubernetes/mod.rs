@@ -24,7 +24,7 @@ use tonic::codegen::Service as _;
 
 use self::binding::Existing;
 pub use self::binding::{Binding, NameError, Subject};
-pub use self::lease::{Lease, controller_address, controller_port, holder_host};
+pub use self::lease::{Lease, LeaseWatch, controller_address, controller_port, holder_host};
 pub use self::objects::Request;
 use super::body;
 pub use super::etcd::{Channel, Credentials, OpenError};
@@ -267,14 +267,7 @@ impl Api {
         path: &str,
         body: Option<String>,
     ) -> Result<Answer, CallError> {
-        let response = self.begin(call, method, path, body).await?;
-        let status = response.status();
-        let date = response.headers().get(http::header::DATE);
-        let date = date.and_then(|it| it.to_str().ok()).map(str::to_owned);
-        let text = body::whole(response.into_body(), MAX_RESPONSE_BYTES).await;
-        let incomplete = "the response body is incomplete or too large";
-        let text = text.ok_or_else(|| CallError::Broken(call.to_owned(), incomplete.into()))?;
-        Ok(Answer { status, date, text })
+        Answer::read(call, self.begin(call, method, path, body).await?).await
     }
 
     /// Sends a request, and returns the response before its body has arrived.
@@ -328,6 +321,19 @@ fn failed_checks(answer: &[u8]) -> Vec<String> {
 }
 
 impl Answer {
+    async fn read(
+        call: &str,
+        response: http::Response<hyper::body::Incoming>,
+    ) -> Result<Self, CallError> {
+        let status = response.status();
+        let date = response.headers().get(http::header::DATE);
+        let date = date.and_then(|it| it.to_str().ok()).map(str::to_owned);
+        let text = body::whole(response.into_body(), MAX_RESPONSE_BYTES).await;
+        let incomplete = "the response body is incomplete or too large";
+        let text = text.ok_or_else(|| CallError::Broken(call.to_owned(), incomplete.into()))?;
+        Ok(Self { status, date, text })
+    }
+
     fn into_error(self, call: String) -> CallError {
         let text = String::from_utf8_lossy(&self.text);
         let reported = text.chars().take(MAX_QUOTED).collect();

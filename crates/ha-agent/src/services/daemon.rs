@@ -1,6 +1,7 @@
 //! Shutdown, logging and small files for the subcommands that run as services.
 #![expect(clippy::disallowed_methods, reason = "reads and writes the files of services")]
 
+use std::collections::VecDeque;
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -48,12 +49,37 @@ pub(crate) fn run_with_end(
     ended
 }
 
-/// Logs a recurring failure once. `logged` is the previous failure, if there was no success since.
-pub(crate) fn log_once(logged: &mut Option<String>, failure: Option<String>) {
-    if let Some(text) = failure.as_ref().filter(|_| failure != *logged) {
-        log(text);
+/// The failures of a recurring task that are in the log. A dead host causes several different ones in turn, for as long as it is dead.
+#[derive(Debug, Default)]
+pub(crate) struct Logged(VecDeque<String>);
+
+impl Logged {
+    /// The number of failures to remember.
+    const CAPACITY: usize = 8;
+
+    /// Returns true if a failure was logged since the last success.
+    pub(crate) fn has_failure(&self) -> bool {
+        !self.0.is_empty()
     }
-    *logged = failure;
+
+    /// Records a failure, and returns true if it is new since the last success.
+    fn is_new(&mut self, failure: &str) -> bool {
+        if self.0.iter().any(|it| it == failure) {
+            return false;
+        }
+        self.0.truncate(Self::CAPACITY - 1);
+        self.0.push_front(failure.to_owned());
+        true
+    }
+}
+
+/// Logs each failure of a recurring task once, until the task succeeds. `None` is a success.
+pub(crate) fn log_once(logged: &mut Logged, failure: Option<String>) {
+    match failure {
+        Some(text) if logged.is_new(&text) => log(&text),
+        Some(_) => {}
+        None => logged.0.clear(),
+    }
 }
 
 /// Runs `work` on another thread, so that a stalled disk does not stop the service.
@@ -74,4 +100,20 @@ pub(crate) fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     fs::write(&new, content)?;
     fs::File::open(&new)?.sync_all()?;
     fs::rename(new, path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logs_alternating_failures_once() {
+        let mut logged = Logged::default();
+        let failures = ["timed out", "unreachable", "timed out", "unreachable"];
+        assert_eq!(failures.map(|it| logged.is_new(it)), [true, true, false, false]);
+        log_once(&mut logged, None);
+        assert!(logged.is_new("timed out"));
+        assert!((0..100).all(|number| logged.is_new(&number.to_string())));
+        assert_eq!(logged.0.len(), Logged::CAPACITY);
+    }
 }

@@ -22,12 +22,12 @@ use super::clients::{Clients, Listing, MAX_AGE};
 use super::peers::{self, Link, State};
 use super::pulse::Pulse;
 use super::rank::Rank;
-use super::service::{Shared, TICK, changed};
+use super::service::{HolderState, Shared, TICK, changed};
 use super::standing::Standing;
 use super::{sockets, tickle};
 use crate::host::log::log;
 use crate::options::Balancer;
-use crate::services::daemon::{in_background, log_once};
+use crate::services::daemon::{Logged, in_background, log_once};
 use crate::services::keepalived::{address_hook, probe};
 
 /// The pauses before the rounds of tickles, in milliseconds. The network may take a while to find the new holder, and a client answers
@@ -46,6 +46,9 @@ const LEFTOVER_TIME: Duration = Duration::from_secs(10);
 
 /// The pause between two liveness checks of the proxy, and between two attempts to connect to another node.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// The time for which a standby relies on one answer of the holder. The next answer is due after one tick.
+const VALIDITY: Duration = Duration::from_millis(300);
 
 /// This node's view of the load balancer, for one version of the settings.
 struct Failover<'a> {
@@ -85,8 +88,8 @@ struct ClientList {
 /// The contact with another node, for reporting its silence.
 struct Contact {
     last_answer: Instant,
-    /// The failure that was logged since that answer.
-    logged: Option<String>,
+    /// The failures that were logged since that answer.
+    logged: Logged,
 }
 
 /// Follows the settings file, which exists only with a virtual IP. Never returns.
@@ -143,7 +146,7 @@ impl<'a> Failover<'a> {
 
     /// Answers the questions of the other nodes.
     async fn serve(&self) {
-        let mut logged = None;
+        let mut logged = Logged::default();
         loop {
             // The host may not have its address yet.
             let served = peers::serve(&self.peers, self.own.subscribe(), &self.questions).await;
@@ -207,8 +210,8 @@ impl<'a> Failover<'a> {
 
     /// Notices when this node gains or loses the virtual IP, and updates its priority and the state that it tells the others.
     async fn follow_address(&self) {
-        let mut logged = None;
-        let mut logged_rank = None;
+        let mut logged = Logged::default();
+        let mut logged_rank = Logged::default();
         let mut clients = Listing::from(Clients::new());
         let mut listed = Instant::now();
         loop {
@@ -235,6 +238,7 @@ impl<'a> Failover<'a> {
             self.own.send_replace(State {
                 holds,
                 can_serve,
+                is_calm: self.shared.is_calm.get(),
                 sees_laggard: self.standing.borrow().sees_laggard(),
                 passes: self.shared.passes.get(),
                 clients: Some(clients.clone()),
@@ -315,7 +319,7 @@ impl<'a> Failover<'a> {
 
     /// Follows the state of another node, and reconnects after each failure.
     async fn follow(&self, name: &str, at: SocketAddr, other: &Other) {
-        let mut contact = Contact { last_answer: Instant::now(), logged: None };
+        let mut contact = Contact { last_answer: Instant::now(), logged: Logged::default() };
         loop {
             let began = Instant::now();
             let Err(error) = self.ask_repeatedly(name, at, other, &mut contact).await;
@@ -346,7 +350,7 @@ impl<'a> Failover<'a> {
             let asked = Instant::now();
             let mut state = link.ask().await?;
             let received = Instant::now();
-            *contact = Contact { last_answer: received, logged: None };
+            *contact = Contact { last_answer: received, logged: Logged::default() };
             self.shared.report.borrow_mut().silent_peers.remove(name);
             other.holds.set(state.holds);
             if !state.holds || self.held_since.get().is_none() {
@@ -356,7 +360,19 @@ impl<'a> Failover<'a> {
                 other.clients.replace(Some(ClientList { clients, received }));
             }
             self.standing.borrow_mut().note_answer(at, &state, received - asked, received);
+            if state.holds {
+                let holder = HolderState {
+                    can_serve: state.can_serve,
+                    is_calm: state.is_calm,
+                    valid_until: received + VALIDITY,
+                };
+                self.shared.holder.set(self.held_since.get().is_none().then_some(holder));
+            }
             sleep(TICK).await;
+            // Standbys need each other's state only when the holder is in doubt.
+            while !state.holds && self.shared.rest_until().is_some() && received.elapsed() < PAUSE {
+                sleep(TICK).await;
+            }
         }
     }
 }
@@ -372,7 +388,7 @@ impl Drop for Failover<'_> {
 async fn wake(clients: Arc<Clients>) {
     let count: usize = clients.values().map(BTreeSet::len).sum();
     log(&format!("waking {count} clients of the former holder of the virtual IP"));
-    let mut logged = None;
+    let mut logged = Logged::default();
     for pause in ROUNDS {
         sleep(Duration::from_millis(pause)).await;
         let clients = Arc::clone(&clients);

@@ -25,6 +25,8 @@ pub(super) struct Findings {
     pub(super) distant: BTreeSet<SocketAddr>,
     /// The backends that pass the checks of the monitor, however slowly.
     pub(super) answering: BTreeSet<SocketAddr>,
+    /// True if HAProxy need not check the backends that are up. Each of its checks takes a TLS handshake.
+    pub(super) is_resting: bool,
 }
 
 /// Returns true if a backend whose check takes this long on a new connection may fail the checks of HAProxy, although HAProxy can
@@ -54,7 +56,7 @@ async fn connect(run: &Path) -> io::Result<UnixStream> {
 
 /// Lists the commands that HAProxy needs. Those that cut connections come last, so that the clients find the right backends.
 fn commands(status: &Status, findings: &Findings) -> Vec<String> {
-    let Findings { cut, withheld, distant, answering } = findings;
+    let Findings { cut, withheld, distant, answering, is_resting } = findings;
     let is_available = |it: &Server| {
         it.is_up
             && !it.is_drained
@@ -81,6 +83,10 @@ fn commands(status: &Status, findings: &Findings) -> Vec<String> {
             (true, false) if server.is_up => {}
             (true, _) => {
                 commands.push(format!("disable health {name};set server {name} health up"));
+            }
+            (false, false) if *is_resting && server.is_up => {}
+            (false, true) if *is_resting && server.state == "UP" => {
+                commands.push(format!("disable health {name}"));
             }
             (false, false) => commands.push(format!("enable health {name}")),
             (false, true) if loses_all && answering.contains(at) => {
@@ -135,6 +141,14 @@ mod tests {
         let findings = Findings { answering: [address(1)].into(), ..Findings::default() };
         assert_eq!(of(["", ""], &findings), "set server back/a health up");
         assert_eq!(of(["", "u"], &findings), "");
+    }
+
+    #[test]
+    fn suspends_only_checks_that_pass() {
+        let resting = Findings { is_resting: true, ..Findings::default() };
+        assert_eq!(of(["u", ""], &resting), "disable health back/a");
+        assert_eq!(of(["ux", "x"], &resting), "enable health back/b");
+        assert_eq!(of(["ux", "u"], &Findings::default()), "enable health back/a");
     }
 
     #[test]

@@ -50,6 +50,10 @@ const MAX_CONNECTIONS_FOR_STRANGERS: usize = 64;
 
 /// The state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts, in a message that earlier versions read"
+)]
 pub(super) struct State {
     /// True if the node holds the virtual IP.
     pub(super) holds: bool,
@@ -58,6 +62,9 @@ pub(super) struct State {
     /// True if one other node answers it promptly, and another late. Earlier versions did not send this.
     #[serde(default)]
     pub(super) sees_laggard: bool,
+    /// True if all backends have passed its checks on time for a while. Earlier versions did not send this.
+    #[serde(default)]
+    pub(super) is_calm: bool,
     /// A number that changes whenever a backend passes a check of the node.
     pub(super) passes: u64,
     /// The clients that the node has, or has left over. `None` in an answer if the asking node has this list already.

@@ -20,7 +20,7 @@ use super::nginx::Nginx;
 use super::{failover, sockets};
 use crate::host::log::log;
 use crate::options::Balancer;
-use crate::services::daemon::{self, in_background, log_once, read_json, write};
+use crate::services::daemon::{self, Logged, in_background, log_once, read_json, write};
 use crate::services::monitor::{Checker, Event, Monitor};
 use crate::services::proxy::Routing;
 
@@ -36,6 +36,13 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(2);
 /// The pause between two counts of the clients.
 const COUNT_PAUSE: Duration = Duration::from_secs(2);
 
+/// The pause between two corrections of the proxy while the checks rest.
+const RESTING_TICK: Duration = Duration::from_secs(2);
+
+/// A standby stays awake for the first `AWAKE` of every `CYCLE` check intervals. Only HAProxy's own checks show that it could take over.
+const CYCLE: u128 = 60;
+const AWAKE: u128 = 4;
+
 /// The state that the checks share with the failover.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
@@ -45,7 +52,38 @@ pub(super) struct Shared {
     pub(super) reaches_backend: Cell<bool>,
     /// True if a backend answers the checks of HAProxy.
     pub(super) proxy_reaches_backend: Cell<bool>,
+    /// True if all backends have passed the monitor's checks on time for a while.
+    pub(super) is_calm: Cell<bool>,
+    /// The last answer of another node that holds the virtual IP.
+    pub(super) holder: Cell<Option<HolderState>>,
     pub(super) report: RefCell<Report>,
+}
+
+/// The state of the holder of the virtual IP, as a standby knows it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HolderState {
+    pub(super) can_serve: bool,
+    pub(super) is_calm: bool,
+    /// The time at which the holder's next answer is overdue.
+    pub(super) valid_until: Instant,
+}
+
+impl Shared {
+    fn current_holder(&self) -> Option<HolderState> {
+        self.holder.get().filter(|it| Instant::now() < it.valid_until)
+    }
+
+    /// Returns the time until which this node may rely on the checks of the holder, if that is in the future.
+    pub(super) fn rest_until(&self) -> Option<Instant> {
+        let is_spare = self.is_calm.get() && self.report.borrow().clients == 0;
+        let holder = self.current_holder().filter(|it| is_spare && it.can_serve && it.is_calm);
+        holder.map(|it| it.valid_until)
+    }
+
+    /// Returns true if this node reaches a backend, and the holder does not. The holder yields after a number of this node's checks.
+    fn outdoes_holder(&self) -> bool {
+        self.reaches_backend.get() && self.current_holder().is_some_and(|it| !it.can_serve)
+    }
 }
 
 /// Runs the monitor until the process is terminated.
@@ -150,8 +188,11 @@ struct Steering {
     nginx: Option<Nginx>,
     /// The time of the last cut of each backend that has not passed a check since.
     cuts: BTreeMap<SocketAddr, Instant>,
-    /// The last failure to close connections, if it has not succeeded since.
-    logged: Option<String>,
+    began: Instant,
+    /// True while the node relies on the checks of the holder of the virtual IP.
+    is_resting: bool,
+    /// The failures to close connections.
+    logged: Logged,
 }
 
 impl Steering {
@@ -161,12 +202,23 @@ impl Steering {
         let backends: Vec<_> = backends.iter().copied().collect();
         monitor.set(&backends);
         routing.set(&backends);
-        Self { checks, monitor, routing, nginx, cuts: BTreeMap::new(), logged: None }
+        let (cuts, began) = (BTreeMap::new(), Instant::now());
+        Self {
+            checks,
+            monitor,
+            routing,
+            nginx,
+            cuts,
+            began,
+            is_resting: false,
+            logged: Logged::default(),
+        }
     }
 
     async fn run(mut self, run: &Path, shared: &Shared) {
         let mut steered = Instant::now();
         loop {
+            let was_resting = self.is_resting;
             let cut = self.check(shared).await;
             shared.report.borrow_mut().checks = Some(self.checks.clone());
             shared.report.borrow_mut().results = self.monitor.results();
@@ -175,7 +227,9 @@ impl Steering {
                 .set(self.monitor.addresses().any(|it| self.monitor.is_serving(it)));
             // A new backend gets no clients before its host was asked for Services.
             let has_answers = self.monitor.asked().len() == self.monitor.addresses().count();
-            if !cut.is_empty() || has_answers && TICK <= steered.elapsed() {
+            let pause = if self.is_resting { RESTING_TICK } else { TICK };
+            let is_due = pause <= steered.elapsed() || self.is_resting != was_resting;
+            if !cut.is_empty() || has_answers && is_due {
                 self.steer(run, cut, shared).await;
                 steered = Instant::now();
             }
@@ -184,7 +238,12 @@ impl Steering {
 
     /// Records the next results, and returns the backends whose connections are to be cut now.
     async fn check(&mut self, shared: &Shared) -> BTreeSet<SocketAddr> {
-        let (events, now) = (self.monitor.events().await, Instant::now());
+        let events = match shared.rest_until().filter(|_| self.is_resting) {
+            Some(end) => self.monitor.events_until(end).await,
+            None if self.is_resting => Vec::new(),
+            None => self.monitor.events().await,
+        };
+        let now = Instant::now();
         for (at, event) in
             events.iter().filter(|it| matches!(it.1, Event::Passed { .. } | Event::Failed(_)))
         {
@@ -196,7 +255,14 @@ impl Steering {
             self.nginx.iter_mut().for_each(|it| it.health.note(*at, has_passed, now));
         }
         let mut due = self.monitor.judge(events, &mut self.routing);
-        self.monitor.pace(|_| true);
+        shared.is_calm.set(self.monitor.is_calm());
+        let intervals = self.began.elapsed().as_millis() / u128::from(self.checks.interval.max(1));
+        self.is_resting = shared.rest_until().is_some() && AWAKE <= intervals % CYCLE;
+        if shared.outdoes_holder() {
+            self.monitor.hurry();
+        } else {
+            self.monitor.pace(|_| !self.is_resting);
+        }
         due.retain(|at, _| self.cuts.get(at).is_none_or(|it| CUT_PAUSE <= now - *it));
         for (at, better) in &due {
             if self.cuts.insert(*at, now).is_none() {
@@ -223,6 +289,7 @@ impl Steering {
             withheld: monitor.withheld(),
             distant: monitor.addresses().filter(is_distant).collect(),
             answering: monitor.addresses().filter(is_answering).collect(),
+            is_resting: self.is_resting,
         };
         match &mut self.nginx {
             // The old worker accepts clients for a moment after a reload.

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::objects::{API_SLICE, Metadata, Port, Slice};
 use crate::error::chain;
 use crate::host::log::log;
-use crate::services::daemon::log_once;
+use crate::services::daemon::{Logged, log_once};
 use crate::services::monitor::Checker;
 
 const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
@@ -29,6 +29,9 @@ const ENDPOINTS: &str = "/api/v1/namespaces/default/endpoints/kubernetes";
 
 /// The pause between two checks of an address, and after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// The pause between two checks while all load balancers answer. Each check takes a TLS handshake.
+const CALM_PAUSE: Duration = Duration::from_secs(3);
 
 /// The time without an answer after which an address is withdrawn. It is longer than a failover of a virtual IP.
 const GRACE: Duration = Duration::from_secs(10);
@@ -90,7 +93,7 @@ pub(crate) async fn keep(
     let answers = watch::Sender::default();
     let publish = async {
         let (mut keeper, mut logged) =
-            (Keeper { settings, answers: answers.subscribe(), written: None }, None);
+            (Keeper { settings, answers: answers.subscribe(), written: None }, Logged::default());
         loop {
             let ended = async { keeper.session(&connect().await?).await }.await;
             log_once(
@@ -117,6 +120,7 @@ async fn check(settings: &ServiceEndpoints, checker: Checker, answers: &watch::S
         // The API servers matter only while a load balancer fails.
         let mut passed: Vec<_> =
             join_all(settings.balancers.iter().map(ask)).await.into_iter().flatten().collect();
+        let is_calm = !passed.is_empty() && passed.len() == settings.balancers.len();
         if passed.is_empty() {
             passed.extend(join_all(settings.servers.iter().map(ask)).await.into_iter().flatten());
         }
@@ -129,7 +133,7 @@ async fn check(settings: &ServiceEndpoints, checker: Checker, answers: &watch::S
             is_settled: answering_since.is_some_and(|it| GRACE <= it.elapsed()),
         };
         answers.send_if_modified(|it| std::mem::replace(it, now.clone()) != now);
-        sleep(PAUSE).await;
+        sleep(if is_calm && now.is_settled { CALM_PAUSE } else { PAUSE }).await;
     }
 }
 

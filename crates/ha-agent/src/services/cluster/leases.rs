@@ -2,6 +2,7 @@
 //!
 //! A lease is freed once its holder's process has exited, so that a standby need not wait for it to expire. The holder is killed if the
 //! host shuts down, or if the host's API server fails its checks while another one passes them.
+#![expect(clippy::disallowed_methods, reason = "rereads the list of API servers by the clock")]
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,8 +13,8 @@ use std::time::Duration;
 use clients::kubernetes::{Api, Credentials, controller_address, holder_host};
 use formats::balancer::Checks;
 use formats::renewal::Approver;
-use futures_util::future::select_ok;
-use tokio::time::{sleep, timeout};
+use futures_util::future::{select_all, select_ok};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::objects::{API_SLICE, Slice};
 use crate::error::chain;
@@ -21,15 +22,18 @@ use crate::host::files::path_handle::Root;
 use crate::host::log::log;
 use crate::host::system::process::{self, Stat};
 use crate::host::units;
-use crate::services::daemon::log_once;
+use crate::services::daemon::{Logged, log_once};
 use crate::services::monitor::{Checker, Monitor};
 use crate::services::proxy::{Routing, connect};
 
-/// The pause between two reads of the leases.
-const READ_PAUSE: Duration = Duration::from_secs(2);
+/// The pause between two connections to the API server.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
-/// The number of reads on one connection. They end before its client certificate expires.
-const READS_PER_SESSION: usize = 30;
+/// The maximum age of a connection. It is shorter than the lifetime of the connection's client certificate.
+const MAX_SESSION_AGE: Duration = Duration::from_mins(1);
+
+/// The age at which a leader's list of the API servers is read again.
+const MAX_LIST_AGE: Duration = Duration::from_secs(10);
 
 /// The pause between two looks at the leaders' processes.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
@@ -71,13 +75,13 @@ impl<'a, C: Fn() -> Result<Credentials, Failure>> Leases<'a, C> {
             return;
         }
         let learn = async {
-            let mut logged = None;
+            let mut logged = Logged::default();
             loop {
                 let error = self.learn().await.err();
                 let text =
                     error.map(|it| format!("cannot read the leader leases: {}", chain(&*it)));
                 log_once(&mut logged, text);
-                sleep(READ_PAUSE).await;
+                sleep(RECONNECT_PAUSE).await;
             }
         };
         let release = async {
@@ -103,29 +107,47 @@ impl<'a, C: Fn() -> Result<Credentials, Failure>> Leases<'a, C> {
     async fn learn(&self) -> Result<(), Failure> {
         let credentials = (self.credentials)()?;
         let api = open(self.settings.server, &credentials).await?;
+        let controllers = self.settings.controllers.iter();
+        let watches =
+            controllers.map(|(lease, unit)| Box::pin(self.follow(&api, lease, unit, &credentials)));
+        timeout(MAX_SESSION_AGE, select_all(watches)).await.map_or(Ok(()), |(ended, ..)| ended)
+    }
+
+    /// Follows the holder of one lease, until the watch ends. Each renewal is another chance to identify the holder's process.
+    async fn follow(
+        &self,
+        api: &Api,
+        lease: &str,
+        unit: &str,
+        credentials: &Credentials,
+    ) -> Result<(), Failure> {
         let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        for _ in 0..READS_PER_SESSION {
-            for (lease, unit) in &self.settings.controllers {
-                let holder = api.lease(lease).await?.map(|it| it.holder).unwrap_or_default();
-                self.leaders.borrow_mut().retain(|name, it| name != lease || it.holder == holder);
-                let is_known = self.leaders.borrow().contains_key(lease);
-                if !is_known
-                    && holder_host(&holder) == hostname
-                    && let Some(process) = self.leading_process(lease, unit, &credentials).await?
-                {
-                    let leader = Leader { unit: unit.clone(), holder, process };
-                    self.leaders.borrow_mut().insert(lease.clone(), leader);
-                }
+        let (mut watch, mut listed) = (api.watch_lease(lease).await?, None::<Instant>);
+        while let Some(holder) = watch.next_holder().await {
+            self.leaders.borrow_mut().retain(|name, it| name != lease || it.holder == holder);
+            if holder_host(&holder) != hostname {
+                continue;
             }
-            if !self.leaders.borrow().is_empty() {
-                let mut servers =
-                    api.get::<Slice>(API_SLICE).await?.unwrap_or_default().addresses();
-                servers.extend(self.settings.service.iter().flat_map(|it| &it.servers));
-                servers.insert(self.settings.server);
-                self.servers.replace(servers);
+            let is_known = self.leaders.borrow().contains_key(lease);
+            if !is_known
+                && let Some(process) = self.leading_process(lease, unit, credentials).await?
+            {
+                let leader = Leader { unit: unit.to_owned(), holder, process };
+                self.leaders.borrow_mut().insert(lease.to_owned(), leader);
             }
-            sleep(READ_PAUSE).await;
+            if listed.is_none_or(|it| MAX_LIST_AGE <= it.elapsed()) {
+                self.list_servers(api).await?;
+                listed = Some(Instant::now());
+            }
         }
+        Ok(())
+    }
+
+    async fn list_servers(&self, api: &Api) -> Result<(), Failure> {
+        let mut servers = api.get::<Slice>(API_SLICE).await?.unwrap_or_default().addresses();
+        servers.extend(self.settings.service.iter().flat_map(|it| &it.servers));
+        servers.insert(self.settings.server);
+        self.servers.replace(servers);
         Ok(())
     }
 

@@ -17,12 +17,13 @@ use std::time::Duration;
 use formats::balancer::CheckResult;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::check::Checker;
 use self::check::{Answer, Failure};
 use crate::host::log::log;
-use crate::services::proxy::Routing;
+use crate::services::daemon::{Logged, log_once};
+use crate::services::proxy::{IDLE_PAUSE, Routing};
 
 /// A backend that answers after this long was interrupted, perhaps together with the others.
 const INTERRUPTION: Duration = Duration::from_secs(1);
@@ -30,8 +31,8 @@ const INTERRUPTION: Duration = Duration::from_secs(1);
 /// The time for which the checks run at their fast interval after a backend has come into doubt.
 const HURRY: Duration = Duration::from_secs(10);
 
-/// The pause between two checks of a backend without clients, while no other is in doubt. A cluster may have thousands of nodes.
-const IDLE_PAUSE: Duration = Duration::from_secs(5);
+/// The number of checks in a row that each backend must have passed on time before the monitor is calm.
+const CALM: u8 = 10;
 
 /// The length of an outage of all backends at which a monitor that backs off reaches its longest pause.
 const BACKOFF_TIME: Duration = Duration::from_secs(20);
@@ -72,7 +73,9 @@ struct Backend {
     pause: watch::Sender<Duration>,
     /// True if the last check that ended has passed.
     has_passed: bool,
-    /// True if that check was late.
+    /// The number of checks in a row that the backend has passed on time.
+    streak: u8,
+    /// True if the last check that ended was late.
     was_late: bool,
     /// The time since which a check is late or has failed.
     in_doubt_since: Option<Instant>,
@@ -81,9 +84,14 @@ struct Backend {
     is_asked: bool,
     reaches_services: Option<bool>,
     last_failure: Option<Failure>,
+    logged: Logged,
 }
 
 impl Backend {
+    fn set_pause(&self, pause: Duration) {
+        self.pause.send_if_modified(|it| std::mem::replace(it, pause) != pause);
+    }
+
     fn is_serving(&self) -> bool {
         self.has_passed && self.in_doubt_since.is_none_or(|it| it.elapsed() < INTERRUPTION)
     }
@@ -139,19 +147,29 @@ impl Monitor {
                 Some(since) if since.elapsed() < HURRY => {
                     Duration::from_millis(checks.fast_interval)
                 }
-                None if !is_used(*at) => IDLE_PAUSE,
+                None if !is_used(*at) => IDLE_PAUSE.max(Duration::from_millis(checks.interval)),
                 _ => Duration::from_millis(checks.interval),
             };
-            let pause = pause.max(least);
-            backend.pause.send_if_modified(|it| std::mem::replace(it, pause) != pause);
+            backend.set_pause(pause.max(least));
         }
+    }
+
+    /// Checks all backends at the fast interval, until the next call of [`Self::pace`].
+    pub(crate) fn hurry(&self) {
+        let pause = Duration::from_millis(self.checker.checks.fast_interval);
+        self.backends.values().for_each(|it| it.set_pause(pause));
     }
 
     /// Waits briefly for events, and returns all that have arrived.
     pub(crate) async fn events(&mut self) -> Vec<(SocketAddr, Event)> {
+        self.events_until(Instant::now() + TICK).await
+    }
+
+    /// Like [`Self::events`], but waits until `end` at most.
+    pub(crate) async fn events_until(&mut self, end: Instant) -> Vec<(SocketAddr, Event)> {
         let mut events = Vec::new();
         // Without events, the list stays empty.
-        let _ = timeout(TICK, self.receiver.recv_many(&mut events, usize::MAX)).await;
+        let _ = timeout_at(end, self.receiver.recv_many(&mut events, usize::MAX)).await;
         events
     }
 
@@ -181,6 +199,11 @@ impl Monitor {
             .map(|(at, it)| (*at, it.in_doubt_since.is_some()))
             .collect();
         let Some(backend) = self.backends.get_mut(&at) else { return };
+        backend.streak = match event {
+            Event::Passed { .. } => backend.streak.saturating_add(1),
+            Event::Late | Event::Failed(_) => 0,
+            Event::Services(_) => backend.streak,
+        };
         match event {
             Event::Passed { took, is_new_connection } => {
                 let was_interrupted = !backend.has_passed || INTERRUPTION <= took;
@@ -191,6 +214,7 @@ impl Monitor {
                 }
                 if backend.last_failure.take().is_some() {
                     log(&format!("{at} passes its check again"));
+                    log_once(&mut backend.logged, None);
                 }
                 routing.pass(at, None, Instant::now());
                 for (other, is_in_doubt) in others {
@@ -210,15 +234,21 @@ impl Monitor {
                 for (other, _) in others.iter().filter(|_| failure.answer == Answer::LacksEtcd) {
                     routing.await_longer(at, *other);
                 }
-                if backend.last_failure.as_ref() != Some(&failure) {
-                    log(&format!("{at} fails its check: {}", failure.text));
-                }
+                log_once(
+                    &mut backend.logged,
+                    Some(format!("{at} fails its check: {}", failure.text)),
+                );
                 backend.last_failure = Some(failure);
             }
             Event::Services(answer) => {
                 (backend.is_asked, backend.reaches_services) = (true, answer);
             }
         }
+    }
+
+    /// Returns true if all backends have passed their checks on time for a while.
+    pub(crate) fn is_calm(&self) -> bool {
+        self.backends.values().all(|it| CALM.max(self.checker.checks.rise) <= it.streak)
     }
 
     /// Returns true if the backend answers its checks.

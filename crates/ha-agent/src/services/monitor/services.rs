@@ -20,7 +20,7 @@ use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 use crate::host::log::log;
-use crate::services::daemon::{self, log_once};
+use crate::services::daemon::{self, Logged, log_once};
 
 const PREFIX: &[u8] = b"ha-services-1";
 const LENGTH: usize = PREFIX.len() + 16 + 1;
@@ -74,7 +74,7 @@ pub(crate) async fn serve(server: SocketAddr, service: SocketAddr) {
         let status = command.status().await?;
         Err::<(), _>(io::Error::other(format!("the process has ended with {status}")))
     };
-    let mut logged = None;
+    let mut logged = Logged::default();
     loop {
         let error = start().await.err();
         let text = error.map(|it| format!("cannot answer load balancers on UDP {server}: {it}"));

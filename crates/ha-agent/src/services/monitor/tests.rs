@@ -104,6 +104,17 @@ fn checks_unused_backends_seldom() {
     assert_eq!(pauses(&monitor), [250; 3]);
 }
 
+#[test]
+fn is_calm_only_after_many_prompt_checks() {
+    let (mut monitor, mut routing) = healthy();
+    let mut is_calm = |text: &str, times| {
+        monitor.judge(events(&text.repeat(times)), &mut routing);
+        monitor.is_calm()
+    };
+    assert_eq!([is_calm("abc", 7), is_calm("abc", 1), is_calm("-a", 1)], [false, true, true]);
+    assert_eq!([is_calm("?a", 1), is_calm("a", 10), is_calm("Bb", 10)], [false, true, false]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn backs_off_while_nothing_passes() {
     let (monitor, mut routing) = healthy();

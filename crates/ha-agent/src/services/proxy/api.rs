@@ -18,7 +18,7 @@ use super::pool::Pool;
 use super::routing::INTERVAL;
 use crate::host::log::log;
 use crate::options::ApiProxy;
-use crate::services::daemon::{self, in_background, log_once, read_json};
+use crate::services::daemon::{self, Logged, in_background, log_once, read_json};
 use crate::services::monitor::{Checker, Monitor};
 
 /// The pause between two reads of the settings file.
@@ -70,7 +70,7 @@ async fn accept(listener: TcpListener, pool: &Arc<Pool>) -> io::Result<()> {
 
 /// Rereads the settings file. While it is unreadable, the last settings stay in use.
 async fn follow_settings(path: &Path, settings: &watch::Sender<Settings>) {
-    let mut logged = None;
+    let mut logged = Logged::default();
     loop {
         sleep(READ_PAUSE).await;
         let path = path.to_owned();
@@ -87,7 +87,7 @@ async fn follow_endpoint(
     settings: &watch::Sender<Settings>,
     addresses: &watch::Sender<Vec<SocketAddr>>,
 ) {
-    let mut logged = None;
+    let mut logged = Logged::default();
     loop {
         let name = settings.borrow().endpoint.clone();
         let found = lookup_host(&name).await.map(|found| {

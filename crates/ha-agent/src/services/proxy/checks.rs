@@ -16,7 +16,7 @@ use formats::etcd_proxy::SERVER_NAME;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::etcd::Proxy;
 use super::leadership::Answer;
@@ -24,6 +24,7 @@ use super::pool::connect;
 use super::routing::INTERVAL;
 use crate::error::chain;
 use crate::host::log::log;
+use crate::services::daemon::{Logged, log_once};
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -38,7 +39,7 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
 /// Checks a member until the task is aborted.
 pub(super) async fn follow(proxy: Arc<Proxy>, at: SocketAddr) {
-    let mut logged = None;
+    let mut logged = Logged::default();
     loop {
         let opened = open(&proxy, at).await.map_err(|it| chain(&*it));
         proxy.note_handshake(at, opened.as_ref().map(drop).map_err(Clone::clone));
@@ -51,28 +52,26 @@ pub(super) async fn follow(proxy: Arc<Proxy>, at: SocketAddr) {
         };
         let Err(error) = checked else { continue };
         proxy.pool.state().routing.fail(at);
-        if logged.as_ref() != Some(&error) {
-            log(&format!("{at} fails its check: {error}"));
-            logged = Some(error);
-        }
+        log_once(&mut logged, Some(format!("{at} fails its check: {error}")));
         sleep(pause).await;
     }
 }
 
-/// Checks a member on one connection. `logged` is the last failure in the log, if the member has not recovered since.
+/// Checks a member on one connection. `logged` has the failures since the member last passed a check.
 async fn check_repeatedly(
     proxy: &Proxy,
     at: SocketAddr,
     api: &Api,
-    logged: &mut Option<String>,
+    logged: &mut Logged,
 ) -> Result<(), String> {
+    let mut has_rested = false;
     for count in 0..CHECKS_PER_CONNECTION {
         let began = Instant::now();
         let read = api.read_with_quorum().await;
         proxy.leadership().note_read(began.elapsed(), Instant::now());
         let term = read.map_err(|it| chain(&it))?;
         proxy.pool.state().routing.pass(at, term, Instant::now());
-        if logged.take().is_some() {
+        if std::mem::take(logged).has_failure() {
             log(&format!("{at} passes its check again"));
         }
         cut(proxy, at).await;
@@ -80,9 +79,34 @@ async fn check_repeatedly(
             let listed = api.voter_addresses().await.map_err(|it| chain(&it))?;
             proxy.members().report(at, listed);
         }
-        sleep(INTERVAL).await;
+        // A rest ends a little after a check would have been due. Making up for that check keeps a failover as quick as without rests.
+        let catches_up = has_rested && began.elapsed() < INTERVAL;
+        has_rested = rest(proxy, at).await;
+        if !has_rested && !catches_up {
+            sleep(INTERVAL).await;
+        }
     }
     Ok(())
+}
+
+/// Waits for as long as the member needs no check, or until the proxy is asked for its status. Returns false if it has not waited.
+async fn rest(proxy: &Proxy, at: SocketAddr) -> bool {
+    let end = || proxy.pool.state().rest_until(at).filter(|it| Instant::now() < *it);
+    if end().is_none() {
+        return false;
+    }
+    proxy.pool.state().routing.rest(at);
+    let wait = async {
+        while let Some(time) = end() {
+            sleep_until(time).await;
+        }
+    };
+    tokio::select! {
+        () = wait => {}
+        () = proxy.asked.notified() => {}
+    }
+    proxy.pool.state().routing.resume(at, Instant::now());
+    true
 }
 
 /// While the cluster is slow, measures how soon the member answers by itself. Makes it hand over the leadership if it alone is late.

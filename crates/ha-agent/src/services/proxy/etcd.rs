@@ -17,6 +17,7 @@ use formats::etcd_proxy::{Member, SERVER_NAME, STATUS_SOCKET, Settings, Status};
 use formats::service::AgentService;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -24,7 +25,7 @@ use super::checks;
 use super::leadership::Leadership;
 use super::members::Members;
 use super::pool::Pool;
-use super::routing::INTERVAL;
+use super::routing::{INTERVAL, OUTDATED};
 use crate::host::log::log;
 use crate::options::EtcdProxy;
 use crate::services::daemon::{self, in_background, read_json as read, write};
@@ -35,9 +36,14 @@ const MEMBERS: &str = "members.json";
 /// The time without any passed check that counts as an outage. It is longer than an election.
 const OUTAGE: Duration = Duration::from_secs(5);
 
+/// The time in which a healthy member usually passes a check.
+const ANSWER_TIME: Duration = Duration::from_millis(5);
+
 /// The state that the tasks of the service share.
 pub(super) struct Proxy {
     pub(super) pool: Pool,
+    /// Ends the rests of the checks when a client asks for the status.
+    pub(super) asked: Notify,
     /// The digest of the agent that this process runs.
     agent: String,
     credentials: Mutex<[String; 3]>,
@@ -62,6 +68,7 @@ pub(crate) fn run_for_etcd(args: &EtcdProxy) -> io::Result<()> {
     members.configure(&settings.members);
     let proxy = Arc::new(Proxy {
         pool: Pool::default(),
+        asked: Notify::new(),
         agent: settings.agent,
         credentials: Mutex::new(settings.credentials),
         members: Mutex::new(members),
@@ -74,6 +81,7 @@ pub(crate) fn run_for_etcd(args: &EtcdProxy) -> io::Result<()> {
         proxy.use_members(false);
         let forward = async |proxy: Arc<Proxy>, client| proxy.pool.forward(client).await;
         let report = async |proxy: Arc<Proxy>, mut client: UnixStream| {
+            proxy.update_results().await;
             let text = serde_json::to_vec(&proxy.status()).unwrap_or_default();
             // The client may have given up.
             let _ = client.write_all(&text).await;
@@ -178,6 +186,15 @@ impl Proxy {
                 Err(_) => {}
             }
             has_failed = written.is_err();
+        }
+    }
+
+    /// Checks the members whose checks rest. The provider decides by the status whether a member may be removed.
+    async fn update_results(&self) {
+        let began = Instant::now();
+        while self.pool.state().routing.has_outdated_result(began) && began.elapsed() < OUTDATED {
+            self.asked.notify_waiters();
+            sleep(ANSWER_TIME).await;
         }
     }
 

@@ -15,4 +15,4 @@ mod routing;
 pub(crate) use self::api::run_for_api;
 pub(crate) use self::etcd::run_for_etcd;
 pub(crate) use self::pool::connect;
-pub(crate) use self::routing::Routing;
+pub(crate) use self::routing::{IDLE_PAUSE, Routing};

@@ -10,16 +10,19 @@ use rustix::net::sockopt::{self, set_socket_linger};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, copy_buf, split};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::routing::Routing;
 
 /// The time after which a new connection tries the next backend. The kernel repeats a lost SYN once within it.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 
-/// The idle time after which the kernel sends a packet. A stateful firewall that is new, or has lost its state, drops the events of a
-/// watch until then.
+/// The longest time for which the kernel sends no packet on an idle connection. A stateful firewall that is new, or has lost its state,
+/// drops the events of a watch until then.
 const KEEPALIVE: Duration = Duration::from_secs(2);
+
+/// The number of unanswered keepalives that end a connection, which is Linux's maximum. The checks decide on cuts.
+const KEEPALIVE_COUNT: u32 = 127;
 
 /// The size of the buffer for each direction of a connection.
 const BUFFER: usize = 32 << 10;
@@ -56,6 +59,11 @@ impl State {
         let mut due = self.routing.to_cut(at);
         due.retain(|it| 0 < self.connections(*it));
         due
+    }
+
+    /// Returns the time until which the checks of a backend may rest, which may be in the past.
+    pub(super) fn rest_until(&self, at: SocketAddr) -> Option<Instant> {
+        self.routing.rest_until(at, |it| 0 < self.connections(it))
     }
 
     /// Closes the connections to a backend, and returns their number.
@@ -102,6 +110,9 @@ pub(crate) async fn connect(at: SocketAddr) -> std::io::Result<TcpStream> {
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(&stream, true)?;
     sockopt::set_tcp_keepidle(&stream, KEEPALIVE)?;
+    // After a keepalive, Linux waits for this interval even if the answer arrives. The default is 75 s.
+    sockopt::set_tcp_keepintvl(&stream, KEEPALIVE)?;
+    sockopt::set_tcp_keepcnt(&stream, KEEPALIVE_COUNT)?;
     Ok(stream)
 }
 
@@ -114,5 +125,19 @@ async fn relay(client: impl AsyncRead + AsyncWrite, server: &mut TcpStream) {
     tokio::select! {
         _ = copy_buf(&mut from_client, &mut to_server) => {}
         _ = copy_buf(&mut from_server, &mut to_client) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn repeats_keepalives_of_idle_connection() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = connect(listener.local_addr().unwrap()).await.unwrap();
+        assert!(sockopt::socket_keepalive(&stream).unwrap());
+        assert_eq!(sockopt::tcp_keepidle(&stream).unwrap(), KEEPALIVE);
+        assert_eq!(sockopt::tcp_keepintvl(&stream).unwrap(), KEEPALIVE);
     }
 }

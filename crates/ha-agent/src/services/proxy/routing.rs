@@ -27,6 +27,15 @@ const PROBATION: u8 = 8;
 /// A new Raft term after this long without a passed check means a lost leader. A transfer of the leadership is much faster.
 const INTERRUPTION: Duration = Duration::from_millis(600);
 
+/// The pause between two checks of a backend that no client uses, while the others pass theirs on time.
+pub(crate) const IDLE_PAUSE: Duration = Duration::from_secs(5);
+
+/// The time by which a check of a backend in use may be overdue before all backends are checked.
+const PATIENCE: Duration = Duration::from_millis(50);
+
+/// The age at which a passed check no longer shows that its backend works now.
+pub(super) const OUTDATED: Duration = INTERVAL.saturating_mul(LATE as u32);
+
 /// The backends, in the order of preference.
 #[derive(Debug, Default)]
 pub(crate) struct Routing(Vec<Backend>);
@@ -46,6 +55,17 @@ struct Backend {
     probation: u8,
     /// True if the last passed check has revealed a lost leader.
     has_lost_leader: bool,
+    pace: Pace,
+}
+
+/// The state of a backend's checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pace {
+    Steady,
+    /// No check is due, so the backend misses none.
+    Resting,
+    /// The first check after a rest has begun at this time.
+    Resumed(Instant),
 }
 
 impl Backend {
@@ -59,6 +79,7 @@ impl Backend {
             awaited: BTreeSet::new(),
             probation: 0,
             has_lost_leader: false,
+            pace: Pace::Steady,
         }
     }
 
@@ -86,14 +107,17 @@ impl Routing {
     /// Records a passed check, with the Raft term if the backend has reported one.
     pub(crate) fn pass(&mut self, at: SocketAddr, term: Option<u64>, now: Instant) {
         let Some(own) = self.0.iter_mut().find(|it| it.address == at) else { return };
-        let was_interrupted = own.last_pass.is_some_and(|it| INTERRUPTION <= now - it);
+        let was_interrupted = match std::mem::replace(&mut own.pace, Pace::Steady) {
+            Pace::Resumed(began) => INTERRUPTION <= INTERVAL + (now - began),
+            _ => own.last_pass.is_some_and(|it| INTERRUPTION <= now - it),
+        };
         let has_lost_leader = was_interrupted && own.term.is_some() && own.term < term;
         own.probation = own.probation.saturating_sub(1);
         own.missed.clear();
         own.awaited.clear();
         (own.last_pass, own.term, own.has_failed) = (Some(now), term, false);
         own.has_lost_leader = has_lost_leader;
-        for other in self.0.iter_mut().filter(|it| it.address != at) {
+        for other in self.0.iter_mut().filter(|it| it.address != at && it.pace != Pace::Resting) {
             let missed = other.missed.entry(at).or_default();
             *missed = missed.saturating_add(1);
             // A backend that has missed the election too gets only one more interval.
@@ -112,6 +136,42 @@ impl Routing {
             backend.has_failed |= backend.address == at;
             backend.missed.remove(&at);
         }
+    }
+
+    /// Returns the time until which the checks of a backend may rest, which may be in the past. Only a stable backend without clients
+    /// rests, and only until a check of one that has or would get clients is overdue.
+    pub(super) fn rest_until(
+        &self,
+        at: SocketAddr,
+        has_clients: impl Fn(SocketAddr) -> bool,
+    ) -> Option<Instant> {
+        let preferred = *self.order().first()?;
+        let is_used = |it: &Backend| it.address == preferred || has_clients(it.address);
+        let own = self.0.iter().find(|it| it.address == at)?;
+        if is_used(own) || own.is_suspect() || 0 < own.probation {
+            return None;
+        }
+        let mut until = own.last_pass? + IDLE_PAUSE;
+        for used in self.0.iter().filter(|it| is_used(it)) {
+            until = until.min(used.last_pass.filter(|_| !used.has_failed)? + INTERVAL + PATIENCE);
+        }
+        Some(until)
+    }
+
+    /// Records that the checks of a backend rest.
+    pub(super) fn rest(&mut self, at: SocketAddr) {
+        self.0.iter_mut().filter(|it| it.address == at).for_each(|it| it.pace = Pace::Resting);
+    }
+
+    /// Records that the checks of a backend resume.
+    pub(super) fn resume(&mut self, at: SocketAddr, now: Instant) {
+        self.0.iter_mut().filter(|it| it.address == at).for_each(|it| it.pace = Pace::Resumed(now));
+    }
+
+    /// Returns true if a backend only seems to pass because its checks have rested.
+    pub(super) fn has_outdated_result(&self, now: Instant) -> bool {
+        let is_old = |it: &Backend| it.last_pass.is_some_and(|time| OUTDATED <= now - time);
+        self.0.iter().any(|it| it.pace != Pace::Steady && !it.is_suspect() && is_old(it))
     }
 
     /// Forgets the checks that a backend has missed, because none of its own is overdue.
@@ -247,6 +307,55 @@ mod tests {
     #[test]
     fn cuts_nothing_for_backend_that_returns_in_new_term() {
         check("abc ab +ab ab ab ab ab abc abc", "c5", "abc");
+    }
+
+    /// Returns the backends a, b and c after one passed check of each, and the time of those checks.
+    fn healthy() -> (Routing, Instant) {
+        let (mut routing, now) = (Routing::default(), Instant::now());
+        routing.set(&['a', 'b', 'c'].map(address));
+        "abc".chars().for_each(|it| routing.pass(address(it), Some(1), now));
+        (routing, now)
+    }
+
+    #[test]
+    fn rests_only_while_used_backends_pass_on_time() {
+        let (mut routing, began) = healthy();
+        let rests = |routing: &Routing, with_clients: &str| {
+            let has_clients = |it| with_clients.contains(name(it));
+            ['a', 'b', 'c'].map(|it| Some(routing.rest_until(address(it), has_clients)? - began))
+        };
+        let overdue = Some(INTERVAL + PATIENCE);
+        assert_eq!(rests(&routing, ""), [None, overdue, overdue]);
+        assert_eq!(rests(&routing, "b"), [None, None, overdue]);
+        routing.pass(address('a'), Some(1), began + IDLE_PAUSE);
+        assert_eq!(rests(&routing, "a"), [None, Some(IDLE_PAUSE), Some(IDLE_PAUSE)]);
+        routing.fail(address('b'));
+        assert_eq!(rests(&routing, "a"), [None, None, Some(IDLE_PAUSE)]);
+        assert_eq!(rests(&routing, "b"), [None; 3]);
+    }
+
+    #[test]
+    fn counts_missed_checks_only_after_rest() {
+        let (mut routing, began) = healthy();
+        let (a, b, later) = (address('a'), address('b'), began + IDLE_PAUSE);
+        routing.rest(b);
+        (0..20).for_each(|_| routing.pass(a, Some(1), later));
+        assert!(routing.is_passing(b) && routing.has_outdated_result(later));
+        routing.resume(b, later);
+        (0..LATE).for_each(|_| routing.pass(a, Some(1), later));
+        assert!(!routing.is_passing(b) && !routing.has_outdated_result(later));
+    }
+
+    #[test]
+    fn tells_rest_from_lost_leader() {
+        for (took, is_cut) in [(Duration::ZERO, false), (INTERRUPTION, true)] {
+            let (mut routing, began) = healthy();
+            let (b, later) = (address('b'), began + IDLE_PAUSE);
+            routing.rest(b);
+            routing.resume(b, later);
+            routing.pass(b, Some(2), later + took);
+            assert_eq!(routing.to_cut(b).contains(&b), is_cut);
+        }
     }
 
     #[test]

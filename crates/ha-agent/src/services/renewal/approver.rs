@@ -22,7 +22,7 @@ use crate::host::system::clock;
 use crate::host::{local_port, pki};
 use crate::services::cluster::dns_pods::Spreader;
 use crate::services::cluster::objects::{API_SLICE, Lease, Node, SigningRequest, Slice};
-use crate::services::daemon::log_once;
+use crate::services::daemon::{Logged, log_once};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const LEASE_DURATION: Duration = Duration::from_secs(15);
@@ -40,8 +40,8 @@ struct State<'a> {
     /// Log lines already written about pending requests, so that each is logged once.
     pending: BTreeSet<String>,
     spreader: Spreader,
-    /// The last failure of `spreader`, if it has not succeeded since.
-    spread_failure: Option<String>,
+    /// The failures of `spreader`.
+    spread_failure: Logged,
 }
 
 /// Approves certificate requests and spreads the CoreDNS pods while this host holds the approver's Lease. Never returns.
@@ -53,20 +53,15 @@ pub(super) async fn run(root: &Root, settings: &Approver) {
         lease_changed: Instant::now(),
         pending: BTreeSet::new(),
         spreader: Spreader::default(),
-        spread_failure: None,
+        spread_failure: Logged::default(),
     };
-    let mut logged = String::new();
+    let mut logged = Logged::default();
     loop {
-        if let Err(error) = state.session().await {
-            let line =
-                format!("cannot check the certificate requests of kubelets: {}", chain(&*error));
-            if line != logged {
-                log(&line);
-                logged = line;
-            }
-        } else {
-            logged.clear();
-        }
+        let error = state.session().await.err();
+        let text = error.map(|it| {
+            format!("cannot check the certificate requests of kubelets: {}", chain(&*it))
+        });
+        log_once(&mut logged, text);
         sleep(POLL_INTERVAL).await;
     }
 }
