@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use host::HostError;
+use host::messages::ListenReply;
 use planner::Next;
 use planner::health::Unusable;
 use planner::load_balancer::{
@@ -23,6 +24,7 @@ use planner::load_balancer::{
 };
 use planner::name::Name;
 use sha256::hex;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 pub use self::checks::conflicts::{needs, network_needs};
@@ -74,6 +76,10 @@ pub struct Balancer<'a> {
     tried: BTreeSet<Name>,
     failed: BTreeMap<Name, String>,
     before: Option<NetworkConflicts>,
+    /// The unanswered requests of the check for `before`, if it was begun in the background.
+    listening: Option<JoinSet<Result<ListenReply, HostError>>>,
+    /// The replies to those requests so far.
+    heard: Vec<ListenReply>,
     after: Option<NetworkConflicts>,
     /// The time since which no node has held the virtual IP.
     unheld_since: Option<Instant>,
@@ -99,6 +105,8 @@ impl<'a> Balancer<'a> {
             tried: BTreeSet::new(),
             failed: BTreeMap::new(),
             before: None,
+            listening: None,
+            heard: Vec::new(),
             after: None,
             unheld_since: None,
             faults: BTreeMap::new(),
@@ -134,6 +142,7 @@ impl<'a> Balancer<'a> {
             self.observe_once(new_key, postpones_vrrp_move).await;
         }
         self.mark_stuck_proxies();
+        self.collect_listening();
         self.read_keepalived_faults().await;
     }
 
@@ -223,6 +232,7 @@ impl<'a> Balancer<'a> {
             tried: self.tried.clone(),
             failed: self.failed.clone(),
             before: self.before.clone(),
+            is_listening: self.listening.as_ref().is_some_and(|it| !it.is_empty()),
             after: self.after.clone(),
             faults: self.faults.clone(),
             in_grace_period: self

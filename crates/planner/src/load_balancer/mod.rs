@@ -14,7 +14,7 @@
 //! # Requirements for performing steps
 //! | step | required guarantee |
 //! |---|---|
-//! | `Listen` | Listens long enough for two advertisements at the usual interval of one second. Changes nothing. |
+//! | `Listen` | Listens long enough for two advertisements at the usual interval of one second. Changes nothing. It may continue in the background only if a node holds the virtual IP, and neither the addresses nor VRRP's network or router change. |
 //! | `Confirm` | Asks again who holds the virtual IP, from every host that does not hold it. |
 //! | `TakeOwnership` | Persists the record, marked unfinished and with the id, before anything else. |
 //! | `Write` | Changes nothing unless the program's own check accepts the new configuration. No process reads the files yet. |

@@ -8,6 +8,7 @@ use host::messages::{ListenReply, ListenRequest};
 use host::{HostError, Locked};
 use planner::load_balancer::{Desired, NetworkConflicts, Placement};
 use planner::name::Name;
+use tokio::task::JoinSet;
 
 use crate::drivers::load_balancer::layout::is_in_network;
 use crate::drivers::load_balancer::perform::keys;
@@ -17,7 +18,7 @@ use crate::engine::preflight::{Needs, NetworkNeeds, Port};
 use crate::engine::{FleetKey, most_severe};
 
 /// The time to listen for other virtual routers, which advertise once a second by default.
-pub(crate) const LISTEN_TIME: Duration = Duration::from_millis(2500);
+const LISTEN_TIME: Duration = Duration::from_millis(2500);
 
 /// The time to wait for a holder of the address to reply, which normally takes milliseconds.
 pub(crate) const ADDRESS_PROBE_TIME: Duration = Duration::from_millis(500);
@@ -65,7 +66,7 @@ pub fn network_needs(desired: &Desired) -> NetworkNeeds {
 
 impl Balancer<'_> {
     /// Lists the foreign machines that have one of the additional virtual IPs. An address is checked from the hosts in its network.
-    pub(crate) async fn owners_of_additional_ips(
+    async fn owners_of_additional_ips(
         &mut self,
         hosts: &[Name],
     ) -> Result<BTreeSet<String>, HostError> {
@@ -107,16 +108,71 @@ impl Balancer<'_> {
         heard.iter().flat_map(|it| &it.owners).filter(|it| !own.contains(it)).cloned().collect()
     }
 
-    /// Listens on these hosts for foreign users of the virtual IP or its router id. Skips the holder, which cannot probe for its own
-    /// address.
+    /// Checks that no other machine uses the virtual IP or its router id. If the nodes serve that address already, the check continues in
+    /// the background while the proxies change.
+    pub(crate) async fn listen(&mut self, hosts: &[Name]) -> Result<(), HostError> {
+        let requests = self.listen_requests(hosts, LISTEN_TIME);
+        if self.listening.is_none() && !requests.is_empty() && self.keeps_virtual_ip() {
+            let asked = requests.keys().cloned().collect();
+            let connected = most_severe(self.fleet.some(&asked, async |_, host| Ok(host)).await)?;
+            let tasks = self.listening.insert(JoinSet::new());
+            for (key, host) in connected {
+                let request = requests[&key].clone();
+                tasks.spawn(async move { host.listen(request).await });
+            }
+            return Ok(());
+        }
+        let mut conflicts = self.conflicts(hosts, LISTEN_TIME).await?;
+        conflicts.owners.extend(self.owners_of_additional_ips(hosts).await?);
+        self.before = Some(conflicts);
+        Ok(())
+    }
+
+    /// Returns true if no file that this run writes can make a node claim another address or router id, even after a reboot.
+    fn keeps_virtual_ip(&self) -> bool {
+        let (nodes, desired) = (|| self.observations.values(), &self.run_config.desired);
+        desired.virtual_ip.as_ref().is_some_and(|it| it.additional.is_empty())
+            && nodes().any(|it| it.holds() && it.facts.is_ours() && it.facts.runs_keepalived())
+            && !nodes().any(|it| it.facts.moves_vrrp)
+    }
+
+    /// Takes the result of a check in the background, once all hosts have answered. After a failure there is no result, so the planner
+    /// repeats the check, and that one waits for the answers.
+    pub(crate) fn collect_listening(&mut self) {
+        let Some(tasks) = self.listening.as_mut().filter(|it| !it.is_empty()) else { return };
+        while let Some(ended) = tasks.try_join_next() {
+            let Ok(Ok(reply)) = ended else {
+                self.listening = Some(JoinSet::new());
+                return;
+            };
+            self.heard.push(reply);
+        }
+        if tasks.is_empty() {
+            self.before = Some(self.judge(&self.heard));
+        }
+    }
+
+    /// Listens on these hosts for foreign users of the virtual IP or its router id.
     pub(crate) async fn conflicts(
         &mut self,
         hosts: &[Name],
         limit: Duration,
     ) -> Result<NetworkConflicts, HostError> {
-        let Some(virtual_ip) = self.run_config.desired.virtual_ip.clone() else {
-            return Ok(NetworkConflicts::default());
-        };
+        let requests = self.listen_requests(hosts, limit);
+        let asked = requests.keys().cloned().collect();
+        let listen = async |key: FleetKey, host: Locked| host.listen(requests[&key].clone()).await;
+        let heard: Vec<ListenReply> =
+            most_severe(self.fleet.some(&asked, listen).await)?.into_values().collect();
+        Ok(self.judge(&heard))
+    }
+
+    /// Returns the request for each of these hosts, except for the holder, which cannot probe for its own address.
+    fn listen_requests(
+        &self,
+        hosts: &[Name],
+        limit: Duration,
+    ) -> BTreeMap<FleetKey, ListenRequest> {
+        let Some(virtual_ip) = &self.run_config.desired.virtual_ip else { return BTreeMap::new() };
         let limit = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
         let request = |key: &FleetKey| {
             let observation = self.observations.get(key).filter(|it| !it.holds())?;
@@ -133,21 +189,20 @@ impl Balancer<'_> {
                 limit,
             })
         };
-        let requests: BTreeMap<_, _> =
-            keys(hosts).into_iter().filter_map(|it| Some((it.clone(), request(&it)?))).collect();
-        let asked = requests.keys().cloned().collect();
-        let listen = async |key: FleetKey, host: Locked| host.listen(requests[&key].clone()).await;
-        let heard: Vec<ListenReply> =
-            most_severe(self.fleet.some(&asked, listen).await)?.into_values().collect();
+        keys(hosts).into_iter().filter_map(|it| Some((it.clone(), request(&it)?))).collect()
+    }
 
+    /// Returns the foreign machines in the replies.
+    fn judge(&self, heard: &[ListenReply]) -> NetworkConflicts {
         let locations: BTreeSet<IpAddr> =
             self.layouts.values().map(|it| it.placement.address).collect();
-        let id = u32::from(virtual_ip.router_id.get());
-        let routers = heard.iter().flat_map(|it| &it.routers).filter(|it| it.id == id);
+        let id =
+            self.run_config.desired.virtual_ip.as_ref().map(|it| u32::from(it.router_id.get()));
+        let routers = heard.iter().flat_map(|it| &it.routers).filter(|it| Some(it.id) == id);
         let routers = routers.filter_map(|it| it.address.parse().ok());
-        Ok(NetworkConflicts {
-            owners: self.foreign_owners(&heard),
+        NetworkConflicts {
+            owners: self.foreign_owners(heard),
             routers: routers.filter(|it| !locations.contains(it)).collect(),
-        })
+        }
     }
 }

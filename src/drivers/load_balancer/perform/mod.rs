@@ -20,7 +20,7 @@ use self::backends::{add_backends, drain_backends, drop_backends, ready_backends
 use self::start::{act, clean_up, install, replace, service, stop};
 use super::Balancer;
 use super::checks::confinement;
-use super::checks::conflicts::{ADDRESS_PROBE_TIME, LISTEN_TIME};
+use super::checks::conflicts::ADDRESS_PROBE_TIME;
 use super::layout::HostLayout;
 use super::observe::HostObservation;
 use crate::drivers::services::write_unit;
@@ -38,12 +38,7 @@ const SIGTERM: i32 = 15;
 impl Balancer<'_> {
     pub(super) async fn perform_step(&mut self, step: &Step) -> Result<(), HostError> {
         match step {
-            Step::Listen { hosts, .. } => {
-                let mut conflicts = self.conflicts(hosts, LISTEN_TIME).await?;
-                conflicts.owners.extend(self.owners_of_additional_ips(hosts).await?);
-                self.before = Some(conflicts);
-                Ok(())
-            }
+            Step::Listen { hosts, .. } => self.listen(hosts).await,
             Step::Confirm { hosts, .. } => {
                 self.after = Some(self.conflicts(hosts, ADDRESS_PROBE_TIME).await?);
                 Ok(())

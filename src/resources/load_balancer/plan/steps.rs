@@ -114,6 +114,7 @@ fn observed(
         tried: BTreeSet::new(),
         failed: BTreeMap::new(),
         in_grace_period: false,
+        is_listening: false,
         before: None,
         after: None,
         faults: BTreeMap::new(),

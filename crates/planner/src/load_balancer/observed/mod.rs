@@ -28,6 +28,8 @@ pub struct Observed {
     pub in_grace_period: bool,
     /// The conflicts found before this run changed keepalived. `None` until that check has run.
     pub before: Option<NetworkConflicts>,
+    /// True while that check continues in the background. Only the proxies may change meanwhile.
+    pub is_listening: bool,
     /// The conflicts found after the changes. `None` until that check has run.
     pub after: Option<NetworkConflicts>,
     /// The reason, from keepalived's log, why each affected node cannot hold the virtual IP. Collected only after no node has held the

@@ -34,6 +34,7 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
         .or_else(|| virtual_ip::start_first_holder(desired, observed))
         .or_else(|| virtual_ip::stop_standbys(observed))
         .or_else(|| proxies::update(desired, observed))
+        .or_else(|| virtual_ip::await_listening(observed))
         .or_else(|| remove_former(desired, observed))
         .or_else(|| virtual_ip::converge(desired, observed))
         .or_else(|| finish(desired, observed))

@@ -15,7 +15,7 @@ pub(super) fn check_unused(desired: &Desired, observed: &Observed) -> PhaseResul
     let current = Keepalived::Running { is_current: true };
     let is_settled = observed.seen().any(|(_, facts)| facts.keepalived == current);
     let hosts: Vec<_> = observed.seen().map(|(key, _)| key.clone()).collect();
-    if is_settled || hosts.is_empty() {
+    if is_settled || observed.is_listening || hosts.is_empty() {
         return None;
     }
     let Some(heard) = &observed.before else {
@@ -29,6 +29,11 @@ pub(super) fn check_unused(desired: &Desired, observed: &Observed) -> PhaseResul
         return Some(Next::Refuse(Refusal::RouterIdTaken(heard.routers.clone())));
     }
     None
+}
+
+/// Waits for the result of a [`Step::Listen`] that continues in the background.
+pub(super) fn await_listening(observed: &Observed) -> PhaseResult {
+    observed.is_listening.then(|| Next::Wait("the check that the virtual IP is unused".to_owned()))
 }
 
 /// Checks after a change, from the nodes that do not hold the virtual IP, that no foreign machine answers for it too.

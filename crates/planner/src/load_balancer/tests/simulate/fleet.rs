@@ -253,6 +253,7 @@ impl Fleet {
             tried: self.tried.clone(),
             failed: self.failed.clone(),
             in_grace_period: false,
+            is_listening: false,
             before: self.heard[0].clone(),
             after: self.heard[1].clone(),
             faults: BTreeMap::new(),

@@ -126,6 +126,7 @@ pub(crate) fn observed(desired: &Desired, text: &str) -> Observed {
         tried,
         failed,
         in_grace_period: false,
+        is_listening: false,
         before,
         after,
         faults,

@@ -49,6 +49,24 @@ fn explains_unheld_virtual_ip() {
 }
 
 #[test]
+fn changes_only_proxies_while_listening() {
+    let it = moving();
+    let while_listening = |text: &str| {
+        let mut seen = observed(&it, text);
+        (seen.before, seen.is_listening) = (None, true);
+        reported(next(&it, &seen))
+    };
+    assert_eq!(
+        while_listening("lb1:i^ lb2:i lb3:uDaGK"),
+        "validate and write the configuration on lb3"
+    );
+    assert_eq!(
+        while_listening("lb1:i^ lb2:i lb3:uk"),
+        "wait for the check that the virtual IP is unused"
+    );
+}
+
+#[test]
 fn listens_before_keepalived_changes() {
     let it = moving();
     let check = |text: &str,
