@@ -2,7 +2,7 @@
 //! draws the chart of the README from them.
 //!
 //! `scripts/bench availability` starts the hosts (`harness::lab`), for which it needs root. `AVAILABILITY_PARTS` selects some of
-//! `stacked`, `nodes`, `work`, `external`, `kubeadm` and `matrix`, separated by commas.
+//! `stacked`, `nodes`, `work`, `external`, `kubeadm`, `matrix` and `matrix-external`, separated by commas.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,27 +13,29 @@ use harness::lab::Lab;
 use harness::lab::availability::{Fault, Outcome, Role, Topology, Trial};
 use harness::lab::clients::Lap;
 use harness::lab::kubeadm::Kubeadm;
-use harness::lab::matrix::{self, Proxy};
+use harness::lab::matrix::{self, Layout, Proxy};
 use harness::lab::nodes::pool;
 use harness::lab::stacked::Stacked;
 use harness::versions::{ETCD, KUBERNETES};
 use serde_json::json;
 
+use crate::chart;
 use crate::floor::machine;
+use crate::guide::Balancers;
 use crate::report::{Result, report_part};
-use crate::{chart, guide};
 
 /// A part of the benchmark, which returns the rows of its table.
 type Part = fn() -> Option<Vec<String>>;
 
 /// The name of each part, the head of its table, and its function.
-const PARTS: [(&str, &str, Part); 6] = [
+const PARTS: [(&str, &str, Part); 7] = [
     ("stacked", HEAD, stacked),
     ("nodes", NODES_HEAD, nodes),
     ("work", HEAD, work),
     ("external", HEAD, external),
     ("kubeadm", HEAD, kubeadm),
     ("matrix", MATRIX_HEAD, matrix),
+    ("matrix-external", EXTERNAL_MATRIX_HEAD, external_matrix),
 ];
 
 const HEAD: &str = "\
@@ -47,6 +49,10 @@ const NODES_HEAD: &str = "\
 const MATRIX_HEAD: &str = "\
 | fault | with the role | without a role | Nginx, with the role | Nginx, without |
 | --- | ---: | ---: | ---: | ---: |";
+
+const EXTERNAL_MATRIX_HEAD: &str = "\
+| fault | with the role | without a role |
+| --- | ---: | ---: |";
 
 const THREE: [usize; 3] = [0, 1, 2];
 
@@ -252,31 +258,37 @@ fn saturate(lab: &Lab) {
     thread::sleep(SATURATION);
 }
 
-/// Measures the matrix of faults, and fails if a cell misses a requirement.
 fn matrix() -> Option<Vec<String>> {
-    let haproxy = matrix::run(Proxy::Haproxy, |_| true)?;
-    let nginx = matrix::run(Proxy::Nginx, |_| true)?;
-    let violations: Vec<_> =
-        haproxy.iter().chain(&nginx).flat_map(matrix::Outcome::violations).collect();
+    matrix_of(&[Layout::Stacked(Proxy::Haproxy), Layout::Stacked(Proxy::Nginx)])
+}
+
+fn external_matrix() -> Option<Vec<String>> {
+    matrix_of(&[Layout::ExternalEtcd])
+}
+
+/// Measures the faults of the first layout, with two columns for each layout. Fails if a cell misses a requirement.
+fn matrix_of(layouts: &[Layout]) -> Option<Vec<String>> {
+    let all: Vec<_> = layouts.iter().map(|it| matrix::run(*it, |_| true)).collect::<Option<_>>()?;
+    let violations: Vec<_> = all.iter().flatten().flat_map(matrix::Outcome::violations).collect();
     assert!(violations.is_empty(), "{}", violations.join("\n"));
     let figures = |outcomes: &[matrix::Outcome], fault: &str, has_role: bool| {
         let found =
             outcomes.iter().find(|it| it.cell.fault() == fault && it.cell.has_role == has_role);
         found.map(matrix::Outcome::figures).unwrap_or_default()
     };
-    let faults = haproxy.iter().filter(|it| it.cell.has_role).map(|it| it.cell.fault());
+    let faults = all[0].iter().filter(|it| it.cell.has_role).map(|it| it.cell.fault());
     let row = |fault: String| {
-        let columns = [&haproxy, &nginx]
-            .map(|all| [true, false].map(|has_role| figures(all, &fault, has_role)));
-        format!("| {fault} | {} |", columns.concat().join(" | "))
+        let columns =
+            all.iter().flat_map(|it| [true, false].map(|has_role| figures(it, &fault, has_role)));
+        format!("| {fault} | {} |", columns.collect::<Vec<_>>().join(" | "))
     };
     Some(faults.map(row).collect())
 }
 
 fn external() -> Option<Vec<String>> {
-    let roles = "etcd_members = [\"h0\", \"h1\", \"h2\"]\ncontrol_plane_nodes = [\"h3\", \"h4\"]";
-    let on = created(&[0, 1, 2, 3, 4], roles)?;
-    Some(common(&mut Trial::start(&on.topology(&THREE, &[3, 4])), FAULT))
+    let servers = [3, 4];
+    let on = Stacked::with_external_etcd(&THREE, &servers)?;
+    Some(common(&mut Trial::start(&on.topology(&THREE, &servers)), FAULT))
 }
 
 fn kubeadm() -> Option<Vec<String>> {
@@ -292,7 +304,7 @@ fn kubeadm() -> Option<Vec<String>> {
         cluster.join_control_plane(*host);
     }
     cluster.endpoint("delete");
-    guide::install(&lab, [3, 4], &THREE, &lab.virtual_ip());
+    Balancers { lab: &lab, port: 6443 }.start(&[3, 4], &THREE);
     let (kubeconfig, member_keys) = (cluster.kubeconfig(), "etc/kubernetes/pki/etcd");
     let topology = Topology {
         lab: &lab,

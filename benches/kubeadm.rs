@@ -1,4 +1,5 @@
-//! Benchmark of a creation and a repair next to kubeadm, and of the migration from kubeadm. Writes its table into docs/benchmarks.md.
+//! Benchmark of a creation and a repair next to kubeadm, and of the migration from kubeadm. Writes its table into docs/benchmarks.md,
+//! and the log of the last replacement into `target/bench/kubeadm`.
 //!
 //! `scripts/bench kubeadm` starts the hosts (`harness::lab`), for which it needs root.
 
@@ -17,8 +18,11 @@ use harness::versions::{ETCD, KUBERNETES};
 use serde_json::json;
 
 use crate::comparison::{Row, load, table};
-use crate::floor::machine;
+use crate::floor::{logs, machine};
+use crate::guide::Balancers;
 use crate::report::{Result, report};
+
+const ROUNDS: usize = 3;
 
 const THREE: [usize; 3] = [0, 1, 2];
 /// The host that loses its power.
@@ -29,29 +33,63 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time after which the benchmark stops waiting for the virtual IP.
 const CUTOVER_LIMIT: Duration = Duration::from_mins(10);
 
+/// The durations of the provider's applies, in seconds.
+struct Ours {
+    create: f64,
+    replace: f64,
+}
+
+/// The durations of kubeadm's side, in seconds.
+struct Theirs {
+    install: f64,
+    create: f64,
+    install_one: f64,
+    replace: f64,
+}
+
 pub(crate) fn main() -> Result<()> {
     let load = load()?;
     let lab = |hosts| Lab::with_nodes(hosts).ok_or("there are no hosts to measure with");
-    let [create, replace] = by_provider(&Stacked::on(lab(4)?, Engine::Terraform));
-    let on = Cluster::in_lab(lab(7)?, Engine::Terraform);
-    let [install, init, install_one, join] = by_kubeadm(&on.lab);
-    let [outage, whole] = cutover(&on);
-    let row = |what, ours: &[f64], peer: &[f64]| Row {
+    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    for _ in 0..ROUNDS {
+        ours.push(by_provider(&Stacked::on(lab(4)?, Engine::Terraform)));
+        theirs.push(by_kubeadm(&lab(4)?));
+    }
+    let [outage, whole] = cutover(&Cluster::in_lab(lab(6)?, Engine::Terraform));
+    let row = |what, of_ours: fn(&Ours) -> f64, of_theirs: fn(&Theirs) -> f64| Row {
         what,
         unit: "s",
-        ours: ours.to_vec(),
-        peer: peer.to_vec(),
+        ours: ours.iter().map(of_ours).collect(),
+        peer: theirs.iter().map(of_theirs).collect(),
     };
+    let alone = |what, seconds| Row { what, unit: "s", ours: vec![seconds], peer: Vec::new() };
     let rows = [
-        row("three control plane nodes from bare hosts", &[create], &[install + init]),
-        row("the same, if kubeadm's hosts already have their software", &[create], &[init]),
-        row("replace a dead node by a bare host", &[replace], &[install_one + join]),
-        row("the same, if kubeadm's host already has its software", &[replace], &[join]),
-        row("cutover from kubeadm: the API is unavailable", &[outage], &[]),
-        row("the same, to the end of the apply", &[whole], &[]),
+        row(
+            "three control plane nodes from bare hosts",
+            |it| it.create,
+            |it| it.install + it.create,
+        ),
+        row(
+            "the same, if kubeadm's hosts already have their software",
+            |it| it.create,
+            |it| it.create,
+        ),
+        row(
+            "replace a dead node by a bare host",
+            |it| it.replace,
+            |it| it.install_one + it.replace,
+        ),
+        row(
+            "the same, if kubeadm's host already has its software",
+            |it| it.replace,
+            |it| it.replace,
+        ),
+        alone("cutover from kubeadm: the API is unavailable", outage),
+        alone("the same, to the end of the apply", whole),
     ];
     let text = format!(
-        "{}, etcd {ETCD}, Kubernetes {KUBERNETES}, load average {load} before it began; one run of each.\n\n{}",
+        "{}, etcd {ETCD}, Kubernetes {KUBERNETES}, load average {load} before it began; medians of {ROUNDS} runs in turns with their \
+         ranges, and one cutover.\n\n{}",
         machine()?,
         table("kubeadm", &rows)?
     );
@@ -65,24 +103,25 @@ fn seconds<T>(work: impl FnOnce() -> T) -> f64 {
     began.elapsed().as_secs_f64()
 }
 
-fn by_provider(on: &Stacked) -> [f64; 2] {
+fn by_provider(on: &Stacked) -> Ours {
     on.configure(&THREE, &[], "");
-    let create = seconds(|| on.at.apply());
-    on.lab.cut_power(DEAD);
+    let create = seconds(|| on.apply());
+    on.cut_power(DEAD);
     on.until_balanced(&REPAIRED[..2]);
     on.configure(&REPAIRED, &[DEAD], "");
-    [create, seconds(|| on.at.apply())]
+    let log = logs("kubeadm").join("replace");
+    let replace = on.run_logged(&["apply", "-auto-approve"], &log).as_secs_f64();
+    eprintln!("ours: created in {create:.1} s, replaced in {replace:.1} s");
+    on.plan_is_empty();
+    Ours { create, replace }
 }
 
-/// Returns the durations of the installation and of kubeadm's commands, first for the creation and then for the replacement.
-fn by_kubeadm(lab: &Lab) -> [f64; 4] {
-    let cluster = Kubeadm::new(lab);
+fn by_kubeadm(lab: &Lab) -> Theirs {
+    let balancers = Balancers::stacked(lab);
+    let cluster = balancers.cluster();
     let install = seconds(|| cluster.install(&THREE));
-    let init = seconds(|| {
-        cluster.init(&json!({}), "");
-        for host in &THREE[1..] {
-            cluster.join_control_plane(*host);
-        }
+    let create = seconds(|| {
+        balancers.create_cluster(&THREE);
         until_ready(&cluster, lab.address(DEAD));
     });
     let pki = "/etc/kubernetes/pki/etcd";
@@ -91,9 +130,11 @@ fn by_kubeadm(lab: &Lab) -> [f64; 4] {
     );
     let members = cluster.kubectl(&format!("{etcdctl} list"));
     let member = members.lines().find(|it| it.contains(lab.address(DEAD))).unwrap();
+    let (survivors, new) = (&REPAIRED[..2], REPAIRED[2]);
     lab.cut_power(DEAD);
-    let install_one = seconds(|| cluster.install(&REPAIRED[2..]));
-    let join = seconds(|| {
+    until_served_by(lab, survivors, survivors);
+    let install_one = seconds(|| cluster.install(&[new]));
+    let replace = seconds(|| {
         let remove = format!("{etcdctl} remove {}", member.split(',').next().unwrap());
         // A request that has timed out may still remove the member.
         until("the dead member is removed", || {
@@ -105,16 +146,44 @@ fn by_kubeadm(lab: &Lab) -> [f64; 4] {
         cluster.kubectl(&format!(
             "delete pods -n kube-system --force --field-selector=spec.nodeName=h{DEAD}"
         ));
-        cluster.join_control_plane(REPAIRED[2]);
-        until_ready(&cluster, lab.address(REPAIRED[2]));
+        cluster.join_control_plane(new);
+        until_ready(&cluster, lab.address(new));
+        balancers.reload(survivors, &REPAIRED);
+        balancers.start(&[new], &REPAIRED);
+        until_served_by(lab, &REPAIRED, &REPAIRED);
     });
-    [install, init, install_one, join]
+    eprintln!(
+        "kubeadm: created in {install:.1} + {create:.1} s, replaced in {install_one:.1} + {replace:.1} s"
+    );
+    Theirs { install, create, install_one, replace }
+}
+
+/// Waits until the guide's load balancers on `hosts` consider exactly the API servers on `servers` up.
+fn until_served_by(lab: &Lab, hosts: &[usize], servers: &[usize]) {
+    let up = |host: usize| {
+        let metrics = lab.ssh(host, "curl -s localhost:9100/metrics || true");
+        let is_up =
+            |line: &&str| line.starts_with("haproxy_server_status") && line.ends_with("\"UP\"} 1");
+        metrics.lines().filter(is_up).count()
+    };
+    for host in hosts {
+        until("the load balancers agree on the API servers", || {
+            (up(*host) == servers.len()).then_some(())
+        });
+    }
 }
 
 /// Returns the time from the command that stops the old API servers until a new one is ready behind the endpoint, and until the apply has
 /// ended.
 fn cutover(on: &Cluster) -> [f64; 2] {
-    let (cluster, operator) = (Kubeadm::new(&on.lab), Operator::new(on, &REPAIRED, &[4, 5, 6]));
+    let cluster = Kubeadm::new(&on.lab);
+    cluster.install(&THREE);
+    cluster.init(&json!({}), "");
+    for host in &THREE[1..] {
+        cluster.join_control_plane(*host);
+    }
+    until_ready(&cluster, on.lab.address(THREE[2]));
+    let operator = Operator::new(on, &THREE, &[3, 4, 5]);
     operator.follow("Read the cluster", 0);
     operator.follow("Prepare the new hosts", 0);
     let began = Instant::now();

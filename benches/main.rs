@@ -15,6 +15,7 @@ mod backups;
 mod data_path;
 mod defragmentation;
 mod growth;
+mod idle;
 mod kubeadm;
 mod large;
 mod operations;
@@ -68,6 +69,7 @@ fn main() -> ExitCode {
         ["data_path"] => data_path::main(),
         ["defragmentation"] => defragmentation::main(),
         ["growth"] => growth::main(),
+        ["idle"] => idle::main(),
         ["kubeadm"] => kubeadm::main(),
         ["large"] => large::main(),
         ["operations"] => operations::main(),

@@ -1,3 +1,3 @@
 #!/bin/sh
 # Checks that the proxy of this node reaches an API server.
-exec curl --silent --fail --max-time 2 --insecure https://localhost:6443/healthz --output /dev/null
+exec curl --silent --fail --max-time 2 --insecure https://localhost:PORT/healthz --output /dev/null

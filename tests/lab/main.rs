@@ -26,6 +26,7 @@ mod dns_failover;
 mod edits;
 mod end_to_end;
 mod endpoint;
+mod endurance;
 mod engines;
 mod etcd;
 mod examples;

@@ -217,6 +217,17 @@ impl Topology<'_> {
         all.filter_map(status).collect()
     }
 
+    /// Returns the host of the member to which the etcd proxies have the most connections.
+    pub(super) fn busiest_member(&self) -> usize {
+        let members: Vec<_> = self.proxies().into_iter().flat_map(|it| it.1.members).collect();
+        let connections = |host: &usize| -> usize {
+            let own =
+                members.iter().filter(|it| it.address.ip().to_string() == self.lab.address(*host));
+            own.map(|it| it.connections).sum()
+        };
+        self.members.iter().copied().max_by_key(connections).unwrap()
+    }
+
     /// Waits until all members and API servers are ready, and all controllers run.
     pub fn until_healthy(&self) {
         until_within(LIMIT, "all members are healthy", || {

@@ -1,4 +1,4 @@
-//! A cluster that the real kubeadm builds on hosts of a lab. Its endpoint is the lab's virtual IP, as a second address of `h0`.
+//! A cluster that the real kubeadm builds on hosts of a lab. Its endpoint is the lab's virtual IP.
 
 use std::path::PathBuf;
 use std::{fs, thread};
@@ -55,12 +55,24 @@ fn import(lab: &Lab, host: usize, script: &str, arguments: &[&str]) {
 pub struct Kubeadm<'a> {
     lab: &'a Lab,
     kubectl: PathBuf,
+    /// The port of the load balancers that have the virtual IP, if there are any from the start.
+    balancer_port: Option<u16>,
 }
 
 impl<'a> Kubeadm<'a> {
-    /// Creates the handle without changing any host.
+    /// Creates the handle without changing any host. [`Self::init`] will add the virtual IP to `h0`, as a second address.
     pub fn new(lab: &'a Lab) -> Self {
-        Self { lab, kubectl: binaries("kubernetes", KUBERNETES.as_str()).unwrap().join("kubectl") }
+        let kubectl = binaries("kubernetes", KUBERNETES.as_str()).unwrap().join("kubectl");
+        Self { lab, kubectl, balancer_port: None }
+    }
+
+    /// Like [`Self::new`], for load balancers that listen on this port of the virtual IP.
+    pub fn behind_balancers(lab: &'a Lab, port: u16) -> Self {
+        Self { balancer_port: Some(port), ..Self::new(lab) }
+    }
+
+    fn endpoint_with_port(&self) -> String {
+        format!("{}:{}", self.lab.virtual_ip(), self.balancer_port.unwrap_or(6443))
     }
 
     /// Installs the software of control plane hosts, on all of them at once.
@@ -89,13 +101,18 @@ impl<'a> Kubeadm<'a> {
             }),
             json!({ "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "conntrack": { "maxPerCore": 0 } }),
         ];
+        if self.balancer_port.is_some() {
+            documents[1]["controlPlaneEndpoint"] = self.endpoint_with_port().into();
+        }
         documents[1].as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         fs::write(
             lab.hosts[0].root().join("kubeadm.yaml"),
             documents.map(|it| it.to_string()).join("\n---\n"),
         )
         .unwrap();
-        self.endpoint("add");
+        if self.balancer_port.is_none() {
+            self.endpoint("add");
+        }
         lab.ssh(
             0,
             &format!("kubeadm init --config /kubeadm.yaml --upload-certs {UNCHECKED} {options}"),
@@ -115,8 +132,8 @@ impl<'a> Kubeadm<'a> {
 
     /// Runs `kubeadm join` with further options. Without any, the host becomes a worker.
     pub fn join(&self, host: usize, options: &str) {
-        let endpoint = self.lab.virtual_ip();
-        self.lab.ssh(host, &format!("kubeadm join {endpoint}:6443 --token {TOKEN} --discovery-token-unsafe-skip-ca-verification {UNCHECKED} {options}"));
+        let endpoint = self.endpoint_with_port();
+        self.lab.ssh(host, &format!("kubeadm join {endpoint} --token {TOKEN} --discovery-token-unsafe-skip-ca-verification {UNCHECKED} {options}"));
     }
 
     /// Returns the path of a copy of `admin.conf`.

@@ -42,6 +42,20 @@ impl Stacked {
         Some(Self::on(Lab::with_packages_of(SUITE, hosts)?, engine))
     }
 
+    /// Creates a cluster whose etcd members have hosts of their own. Each of the `servers` has an API server and a load balancer.
+    pub fn with_external_etcd(members: &[usize], servers: &[usize]) -> Option<Self> {
+        let hosts = [members, servers].concat();
+        let on = Self::new(Engine::Terraform, hosts.len())?;
+        let names = |hosts: &[usize]| hosts.iter().map(|it| format!("h{it}")).collect::<Vec<_>>();
+        let (members, servers) = (names(members), names(servers));
+        on.set(&format!(
+            "etcd_members = {members:?}\ncontrol_plane_nodes = {servers:?}\nload_balancer_nodes = {servers:?}"
+        ));
+        on.configure(&hosts, &[], "");
+        on.apply();
+        Some(on)
+    }
+
     /// Creates the workspace for the hosts of a lab.
     pub fn on(lab: Lab, engine: Engine) -> Self {
         let cluster = Cluster::in_lab(lab, engine);

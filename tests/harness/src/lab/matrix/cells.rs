@@ -13,6 +13,24 @@ pub enum Proxy {
     Nginx,
 }
 
+/// The cluster on which the faults are tried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Layout {
+    /// Three hosts, each with an etcd member, an API server and a load balancer with this proxy.
+    Stacked(Proxy),
+    /// Three hosts with an etcd member, and two with an API server and HAProxy.
+    ExternalEtcd,
+}
+
+/// The services of the faulty host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Stacked,
+    Etcd,
+    /// An API server with its controllers, and a load balancer.
+    ApiServer,
+}
+
 /// A service on a stacked host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unit {
@@ -64,6 +82,7 @@ pub(super) enum Damage {
 /// A fault of a whole host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mishap {
+    PowerLoss,
     /// All processes are stopped, but the kernel answers.
     Frozen,
     /// All processes are stopped, and no packet passes, as with a paused virtual machine.
@@ -88,6 +107,7 @@ pub(super) enum Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cell {
     pub(super) fault: Fault,
+    pub(super) kind: Kind,
     /// True if the faulty host has the roles that the fault concerns. It has no other role in any case.
     pub has_role: bool,
 }
@@ -100,28 +120,36 @@ impl Proxy {
             Self::Nginx => "nginx",
         }
     }
+}
 
-    /// Lists the cells to try with this proxy: all with HAProxy, and those of the load balancer with Nginx.
-    pub fn cells(self) -> Vec<Cell> {
-        use Damage::{Cut, CutInbound, CutOutbound, Flapping};
-        use Link::{ApiServers, Clients, EtcdClients, EtcdPeers, Monitors, Vrrp};
-        use Mishap::{Firewalled, OutOfDisk, OutOfMemory, Paused, Rebooted};
+impl Layout {
+    /// Returns the proxy of the load balancers.
+    pub(super) fn proxy(self) -> Proxy {
+        match self {
+            Self::Stacked(proxy) => proxy,
+            Self::ExternalEtcd => Proxy::Haproxy,
+        }
+    }
 
-        let mut faults = Vec::new();
-        for unit in Unit::ALL {
-            let illnesses = [Illness::Killed, Illness::Frozen, Illness::Starved];
-            faults.extend(illnesses.map(|illness| Fault::Unit(unit, illness)));
+    /// Lists the cells to try: all with stacked hosts and HAProxy, those of the load balancer with Nginx, and those of whole hosts with
+    /// an external etcd.
+    pub(super) fn cells(self) -> Vec<Cell> {
+        let kinds: &[Kind] = match self {
+            Self::Stacked(_) => &[Kind::Stacked],
+            Self::ExternalEtcd => &[Kind::Etcd, Kind::ApiServer],
+        };
+        let mut cells = Vec::new();
+        for fault in Fault::all() {
+            for &kind in kinds {
+                cells.extend([true, false].map(|has_role| Cell { fault, kind, has_role }));
+            }
         }
-        for link in [Clients, EtcdPeers, EtcdClients, Vrrp, Monitors, ApiServers] {
-            let damages = [CutInbound, CutOutbound, Cut, Damage::Lossy, Flapping];
-            faults.extend(damages.map(|damage| Fault::Link(link, damage)));
-        }
-        let mishaps =
-            [Mishap::Frozen, Paused, Rebooted, Firewalled, Mishap::Lossy, OutOfDisk, OutOfMemory];
-        faults.extend(mishaps.map(Fault::Host));
-        faults.retain(|fault| self == Self::Haproxy || fault.involves_proxy());
-        let cells = |fault| [true, false].map(|has_role| Cell { fault, has_role });
-        faults.into_iter().flat_map(cells).collect()
+        cells.retain(|cell| match (cell.kind, cell.fault) {
+            (Kind::Stacked, fault) => self.proxy() == Proxy::Haproxy || fault.involves_proxy(),
+            (Kind::ApiServer, Fault::Host(Mishap::OutOfDisk)) => false,
+            (_, fault) => matches!(fault, Fault::Host(_)),
+        });
+        cells
     }
 }
 
@@ -158,6 +186,28 @@ impl Unit {
 }
 
 impl Fault {
+    fn all() -> Vec<Self> {
+        use Damage::{Cut, CutInbound, CutOutbound, Flapping};
+        use Link::{ApiServers, Clients, EtcdClients, EtcdPeers, Monitors, Vrrp};
+        use Mishap::{
+            Firewalled, Frozen, Lossy, OutOfDisk, OutOfMemory, Paused, PowerLoss, Rebooted,
+        };
+
+        let mut faults = Vec::new();
+        for unit in Unit::ALL {
+            let illnesses = [Illness::Killed, Illness::Frozen, Illness::Starved];
+            faults.extend(illnesses.map(|illness| Self::Unit(unit, illness)));
+        }
+        for link in [Clients, EtcdPeers, EtcdClients, Vrrp, Monitors, ApiServers] {
+            let damages = [CutInbound, CutOutbound, Cut, Damage::Lossy, Flapping];
+            faults.extend(damages.map(|damage| Self::Link(link, damage)));
+        }
+        let mishaps =
+            [PowerLoss, Frozen, Paused, Rebooted, Firewalled, Lossy, OutOfDisk, OutOfMemory];
+        faults.extend(mishaps.map(Self::Host));
+        faults
+    }
+
     /// Returns the roles that the fault concerns.
     fn roles(self) -> &'static [Role] {
         match self {
@@ -189,7 +239,12 @@ impl Fault {
 impl Cell {
     /// Returns the roles that the faulty host has.
     pub(super) fn roles(self) -> &'static [Role] {
-        if self.has_role { self.fault.roles() } else { &[] }
+        match self.kind {
+            _ if !self.has_role => &[],
+            Kind::Stacked => self.fault.roles(),
+            Kind::Etcd => &[Role::EtcdLeader],
+            Kind::ApiServer => &[Role::Holder, Role::ControllerManager, Role::Scheduler],
+        }
     }
 
     /// Returns false if the clients lose the holder while all hosts see a healthy cluster. docs/guides/failover.md explains that case.
@@ -209,13 +264,18 @@ impl Cell {
 
     /// Describes the fault, without the role.
     pub fn fault(self) -> String {
-        self.fault.to_string()
+        let prefix = match self.kind {
+            Kind::Stacked => "",
+            Kind::Etcd => "etcd ",
+            Kind::ApiServer => "API ",
+        };
+        format!("{prefix}{}", self.fault)
     }
 }
 
 impl fmt::Display for Cell {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.fault, if self.has_role { "with role" } else { "without role" })
+        write!(f, "{} {}", self.fault(), if self.has_role { "with role" } else { "without role" })
     }
 }
 
@@ -242,6 +302,7 @@ impl fmt::Display for Fault {
             Self::Link(_, Damage::Cut) => "cut both ways",
             Self::Link(_, Damage::Lossy) | Self::Host(Mishap::Lossy) => "lossy",
             Self::Link(_, Damage::Flapping) => "flapping",
+            Self::Host(Mishap::PowerLoss) => "without power",
             Self::Host(Mishap::Paused) => "paused",
             Self::Host(Mishap::Rebooted) => "rebooted",
             Self::Host(Mishap::Firewalled) => "firewalled",

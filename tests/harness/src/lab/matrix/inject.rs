@@ -116,6 +116,7 @@ impl Victim<'_> {
     fn meet<T>(&self, mishap: Mishap, observe: impl FnOnce() -> T) -> T {
         let (lab, host) = (self.on.lab, self.host);
         match mishap {
+            Mishap::PowerLoss => around(|| lab.cut_power(host), observe, || lab.start(host)),
             Mishap::Frozen => around(|| lab.freeze(host), observe, || lab.thaw(host)),
             Mishap::Paused => {
                 lab.isolate(host);
@@ -167,7 +168,7 @@ impl Victim<'_> {
         };
         let (input, output) = (chain("input", arriving), chain("output", leaving));
         let script = format!("flush ruleset; table ip fault {{ {input} {output} }}");
-        let process = self.processes(Unit::EtcdRenewal)[0];
+        let (process, _) = self.on.lab.process(self.host, "systemd-journald").unwrap();
         run("nsenter", &["--net", &format!("--target={process}"), "nft", &script]).unwrap();
     }
 

@@ -1,4 +1,5 @@
-//! The matrix of faults: every unit, link and host of a stacked cluster fails in turn, and only client-go's [`Clients`] judge the result.
+//! The matrix of faults: every unit, link and host of a stacked cluster fails in turn, and every host of a cluster with an external etcd.
+//! Only client-go's [`Clients`] judge the result.
 //!
 //! Two properties are required: the API keeps answering while one host is faulty, and afterwards the cluster is healthy without an
 //! apply. `CELLS` selects the cells whose names contain one of its comma-separated texts.
@@ -11,8 +12,8 @@ use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use self::cells::Unit;
-pub use self::cells::{Cell, Proxy};
+pub use self::cells::{Cell, Layout, Proxy};
+use self::cells::{Kind, Unit};
 use self::inject::Victim;
 use crate::engine::Engine;
 use crate::lab::availability::Topology;
@@ -21,7 +22,11 @@ use crate::lab::stacked::Stacked;
 use crate::paths;
 use crate::processes::within;
 
-const HOSTS: [usize; 3] = [0, 1, 2];
+/// The hosts of the etcd members.
+const MEMBERS: [usize; 3] = [0, 1, 2];
+
+/// The hosts of the API servers, if etcd is external.
+const SERVERS: [usize; 2] = [3, 4];
 
 /// The shortest time for which a fault lasts. It lasts longer until every client has made progress in spite of it.
 const FAULT: Duration = Duration::from_secs(8);
@@ -113,21 +118,20 @@ fn controller_pause(lap: &Lap) -> f64 {
     lap.pauses.controller_manager.max(lap.pauses.scheduler)
 }
 
-/// Creates a cluster with this proxy, and tries those of its cells that `is_chosen` accepts. Returns `None` if this machine cannot run
+/// Creates a cluster with this layout, and tries those of its cells that `is_chosen` accepts. Returns `None` if this machine cannot run
 /// a lab.
-pub fn run(proxy: Proxy, is_chosen: impl Fn(&Cell) -> bool) -> Option<Vec<Outcome>> {
-    let on = Stacked::new(Engine::Terraform, HOSTS.len())?;
-    let metrics = if proxy == Proxy::Nginx { "load_balancer_metrics_port = null" } else { "" };
-    on.set(&format!("load_balancer_engine = {:?}\n{metrics}", proxy.engine()));
-    on.configure(&HOSTS, &[], "");
-    on.at.apply();
-    assert_covers_units(&on, proxy);
-
+pub fn run(layout: Layout, is_chosen: impl Fn(&Cell) -> bool) -> Option<Vec<Outcome>> {
+    let proxy = layout.proxy();
+    let (on, servers) = match layout {
+        Layout::Stacked(_) => (create_stacked(proxy)?, &MEMBERS[..]),
+        Layout::ExternalEtcd => (Stacked::with_external_etcd(&MEMBERS, &SERVERS)?, &SERVERS[..]),
+    };
+    let topology = on.topology(&MEMBERS, servers);
     let filter = std::env::var("CELLS").unwrap_or_default();
     let is_named = |cell: &Cell| filter.split(',').any(|text| cell.to_string().contains(text));
     let mut outcomes = Vec::new();
-    for cell in proxy.cells().into_iter().filter(is_chosen).filter(is_named) {
-        let outcome = try_cell(&on, proxy, cell);
+    for cell in layout.cells().into_iter().filter(is_chosen).filter(is_named) {
+        let outcome = try_cell(&on, &topology, proxy, cell);
         let is_ill = outcome.illness.is_some();
         outcomes.push(outcome);
         if is_ill {
@@ -137,6 +141,16 @@ pub fn run(proxy: Proxy, is_chosen: impl Fn(&Cell) -> bool) -> Option<Vec<Outcom
     }
     on.at.plan_is_empty();
     Some(outcomes)
+}
+
+fn create_stacked(proxy: Proxy) -> Option<Stacked> {
+    let on = Stacked::new(Engine::Terraform, MEMBERS.len())?;
+    let metrics = if proxy == Proxy::Nginx { "load_balancer_metrics_port = null" } else { "" };
+    on.set(&format!("load_balancer_engine = {:?}\n{metrics}", proxy.engine()));
+    on.configure(&MEMBERS, &[], "");
+    on.at.apply();
+    assert_covers_units(&on, proxy);
+    Some(on)
 }
 
 /// Asserts that the matrix has every unit of the hosts, so that a new service cannot be forgotten.
@@ -149,13 +163,22 @@ fn assert_covers_units(on: &Stacked, proxy: Proxy) {
     assert_eq!(found, known);
 }
 
-fn try_cell(on: &Stacked, proxy: Proxy, cell: Cell) -> Outcome {
-    let (topology, began) = (on.topology(&HOSTS, &HOSTS), Instant::now());
-    // The first host has the highest VRRP priority, so its return is the hardest.
-    let host = if cell.ends_quietly() { 0 } else { roles::nearest(&topology, cell.roles()) };
-    let victim = Victim { on: &topology, host, proxy };
+/// Returns the host that gets the fault of a cell.
+fn choose_host(on: &Topology<'_>, cell: Cell) -> usize {
+    match cell.kind {
+        // Clients would not notice the loss of a member that no API server uses.
+        Kind::Etcd => on.busiest_member(),
+        // The first host has the highest VRRP priority, so its return is the hardest.
+        _ if cell.ends_quietly() => on.servers[0],
+        _ => roles::nearest(on, cell.roles()),
+    }
+}
+
+fn try_cell(on: &Stacked, topology: &Topology<'_>, proxy: Proxy, cell: Cell) -> Outcome {
+    let (host, began) = (choose_host(topology, cell), Instant::now());
+    let victim = Victim { on: topology, host, proxy };
     victim.prepare(cell.fault);
-    roles::arrange(&topology, host, cell.roles());
+    roles::arrange(topology, host, cell.roles());
     // New clients spread over all API servers. The old ones have left the hosts of earlier faults.
     let mut clients = Clients::start(&topology.kubeconfig, &Place::Outside);
     let holder = victim.suffer(cell.fault, || {
@@ -164,10 +187,10 @@ fn try_cell(on: &Stacked, proxy: Proxy, cell: Cell) -> Outcome {
             clients.await_progress();
         }
         clients.split_lap();
-        if cell.ends_quietly() { other_holder(&topology, victim.host) } else { None }
+        if cell.ends_quietly() { other_holder(topology, victim.host) } else { None }
     });
     let during = clients.finish_lap();
-    let illness = recover(on, &topology);
+    let illness = recover(on, topology);
     clients.await_progress();
     let after = clients.lap();
     let has_moved_again = holder.is_some_and(|host| host != topology.holder());
@@ -175,7 +198,8 @@ fn try_cell(on: &Stacked, proxy: Proxy, cell: Cell) -> Outcome {
     let outcome = Outcome { cell, during, after, has_moved_again, illness };
     let figures = outcome.figures();
     eprintln!("{cell} on h{host}, in {:.0?}: {figures}\n    {outcome:.1?}", began.elapsed());
-    if AIM < outcome.api_pause() || !outcome.violations().is_empty() {
+    let is_return_noticed = cell.ends_quietly() && 0 < outcome.after.failed;
+    if AIM < outcome.api_pause() || is_return_noticed || !outcome.violations().is_empty() {
         save_logs(on, &format!("{} {cell}", proxy.engine()), began);
     }
     victim.tidy(cell.fault);
@@ -184,7 +208,7 @@ fn try_cell(on: &Stacked, proxy: Proxy, cell: Cell) -> Outcome {
 
 /// Returns the holder of the virtual IP among the hosts that have no fault.
 fn other_holder(on: &Topology<'_>, faulty: usize) -> Option<usize> {
-    let others: Vec<_> = HOSTS.into_iter().filter(|host| *host != faulty).collect();
+    let others: Vec<_> = on.servers.iter().copied().filter(|host| *host != faulty).collect();
     on.lab.holders(&on.lab.virtual_ip(), &others).pop()
 }
 
@@ -208,7 +232,7 @@ fn save_logs(on: &Stacked, name: &str, since: Instant) {
     let directory = paths::built().with_file_name("tmp").join("matrix");
     fs::create_dir_all(&directory).unwrap();
     let command = format!("journalctl -o short-precise --since=-{}s", since.elapsed().as_secs());
-    let logs = HOSTS.map(|host| on.lab.ssh(host, &command));
+    let logs: Vec<_> = (0..on.lab.hosts.len()).map(|host| on.lab.ssh(host, &command)).collect();
     let mut lines: Vec<_> = logs.iter().flat_map(|log| log.lines()).collect();
     lines.sort_unstable();
     fs::write(directory.join(format!("{name}.log")), lines.join("\n")).unwrap();

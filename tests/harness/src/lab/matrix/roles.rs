@@ -83,8 +83,9 @@ pub(super) fn nearest(on: &Topology<'_>, wanted: &[Role]) -> usize {
 
 /// Gives this host the `wanted` roles, and takes all others from it.
 pub(super) fn arrange(on: &Topology<'_>, host: usize, wanted: &[Role]) {
-    let others: Vec<_> = on.servers.iter().copied().filter(|it| *it != host).collect();
     for role in misplaced(Role::hosts(on), host, wanted) {
+        let all = if role == Role::EtcdLeader { &on.members } else { &on.servers };
+        let others: Vec<_> = all.iter().copied().filter(|it| *it != host).collect();
         role.give(on, if wanted.contains(&role) { std::slice::from_ref(&host) } else { &others });
     }
 }
