@@ -17,8 +17,8 @@ const HOSTS: [usize; 3] = [0, 1, 2];
 /// The number of failovers. `ENDURANCE_MINUTES` changes the time in which they happen.
 const ROUNDS: u32 = 12;
 
-/// The rounds of the warm-up, in which each host is cut off once. As many rounds at the end are compared with them.
-const WARM_UP: usize = HOSTS.len();
+/// The rounds of one cycle, in which each host is cut off once and so loses all its roles. The first cycle is the warm-up.
+const CYCLE: usize = HOSTS.len();
 
 /// The time for which a host is cut off. Its controllers lose their leases, but none of our services exits.
 const OUTAGE: Duration = Duration::from_secs(12);
@@ -97,7 +97,7 @@ fn read_usage(lab: &Lab) -> Sample {
     sample
 }
 
-/// Returns the least usage of each unit in the samples, which leaves out passing work such as a snapshot.
+/// Returns the least usage of each unit in the samples, which leaves out a passing role or work such as a snapshot.
 fn least(samples: impl IntoIterator<Item = Sample>) -> Sample {
     let mut least = Sample::new();
     for (unit, usage) in samples.into_iter().flatten() {
@@ -170,14 +170,14 @@ mod soak {
             (Vec::new(), BTreeMap::new(), BTreeSet::new());
         for round in 0..ROUNDS as usize {
             let (end, began) = (Instant::now() + round_time, load.begin());
-            let host = HOSTS.get(round).copied().unwrap_or_else(|| topology.holder());
+            let host = HOSTS[round % CYCLE];
             lab.isolate(host);
             sleep(OUTAGE);
             lab.heal();
             topology.until_healthy();
             sleep(end.saturating_duration_since(Instant::now()));
             samples.push(sample_usage(lab));
-            if samples.len() == WARM_UP {
+            if samples.len() == CYCLE {
                 directories = unbounded_directories(lab);
             }
             let (writes, requests) = (clients.lap(), load.lap(&began));
@@ -194,17 +194,10 @@ mod soak {
         }
 
         assert_eq!(main_processes(lab, &units), processes, "a service was restarted");
-        // The holder of the virtual IP needs more than a standby, and the role moves. So each unit is compared with the most that it has
-        // needed on any host.
-        let last = least(samples.split_off(samples.len() - WARM_UP));
-        for (unit, usage) in &last {
-            let name = unit.split_once(' ').unwrap().1;
-            let warm = samples[..WARM_UP].iter().flatten().filter(|it| it.0.ends_with(name));
-            let warm: Vec<_> = warm.map(|it| *it.1).collect();
-            assert!(
-                warm.iter().any(|it| usage.is_within(*it)),
-                "{unit} has grown from {warm:?} to {usage:?}"
-            );
+        let cycles: Vec<_> = samples.chunks(CYCLE).map(|it| least(it.iter().cloned())).collect();
+        for (unit, usage) in cycles.last().unwrap() {
+            let warm = cycles[1][unit];
+            assert!(usage.is_within(warm), "{unit} has grown from {warm:?} to {usage:?}");
         }
         for (directory, size) in unbounded_directories(lab) {
             let before = directories.get(&directory).copied().unwrap_or_default();
