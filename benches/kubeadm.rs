@@ -39,7 +39,7 @@ struct Ours {
     replace: f64,
 }
 
-/// The durations of kubeadm's side, in seconds.
+/// The durations of the same operations with kubeadm, in seconds. Installing the hosts' software is timed separately.
 struct Theirs {
     install: f64,
     create: f64,

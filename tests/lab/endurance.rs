@@ -1,5 +1,5 @@
 //! An hour under load: clients reconnect all the time, each host takes a snapshot every minute, and a host is cut off every five minutes.
-//! Our services must not grow, and neither may any file that has no bound.
+//! The memory, descriptors and processes of the provider's services must not grow. Files may grow only in the directories of `BOUNDED`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
@@ -97,7 +97,7 @@ fn read_usage(lab: &Lab) -> Sample {
     sample
 }
 
-/// Returns the least usage of each unit in the samples, which leaves out a passing role or work such as a snapshot.
+/// Returns the least usage of each unit in the samples, which excludes temporary peaks, such as during a snapshot.
 fn least(samples: impl IntoIterator<Item = Sample>) -> Sample {
     let mut least = Sample::new();
     for (unit, usage) in samples.into_iter().flatten() {

@@ -136,8 +136,8 @@ impl Balancer<'_> {
             && !nodes().any(|it| it.facts.moves_vrrp)
     }
 
-    /// Takes the result of a check in the background, once all hosts have answered. After a failure there is no result, so the planner
-    /// repeats the check, and that one waits for the answers.
+    /// Collects the replies of a background [`Self::listen`], and stores the conflicts once all hosts have replied. If a request has
+    /// failed, nothing is stored, and the planner repeats the step in the foreground.
     pub(crate) fn collect_listening(&mut self) {
         let Some(tasks) = self.listening.as_mut().filter(|it| !it.is_empty()) else { return };
         while let Some(ended) = tasks.try_join_next() {

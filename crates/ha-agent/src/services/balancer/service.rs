@@ -36,10 +36,11 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(2);
 /// The pause between two counts of the clients.
 const COUNT_PAUSE: Duration = Duration::from_secs(2);
 
-/// The pause between two corrections of the proxy while the checks rest.
+/// The pause between two corrections of the proxy while this node relies on the checks of the holder of the virtual IP.
 const RESTING_TICK: Duration = Duration::from_secs(2);
 
-/// A standby stays awake for the first `AWAKE` of every `CYCLE` check intervals. Only HAProxy's own checks show that it could take over.
+/// A standby resumes its checks for the first `AWAKE` of every `CYCLE` check intervals, even if the holder reports no problem. Only
+/// HAProxy's own checks show that the standby's HAProxy reaches the backends.
 const CYCLE: u128 = 60;
 const AWAKE: u128 = 4;
 

@@ -30,7 +30,7 @@ const ENDPOINTS: &str = "/api/v1/namespaces/default/endpoints/kubernetes";
 /// The pause between two checks of an address, and after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The pause between two checks while all load balancers answer. Each check takes a TLS handshake.
+/// The pause between two health checks while all load balancers answer. It is longer than [`PAUSE`] to save TLS handshakes.
 const CALM_PAUSE: Duration = Duration::from_secs(3);
 
 /// The time without an answer after which an address is withdrawn. It is longer than a failover of a virtual IP.

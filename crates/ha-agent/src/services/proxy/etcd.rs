@@ -42,7 +42,7 @@ const ANSWER_TIME: Duration = Duration::from_millis(5);
 /// The state that the tasks of the service share.
 pub(super) struct Proxy {
     pub(super) pool: Pool,
-    /// Ends the rests of the checks when a client asks for the status.
+    /// Resumes the paused checks of unused members when a client asks for the status.
     pub(super) asked: Notify,
     /// The digest of the agent that this process runs.
     agent: String,
@@ -189,7 +189,7 @@ impl Proxy {
         }
     }
 
-    /// Checks the members whose checks rest. The provider decides by the status whether a member may be removed.
+    /// Waits for fresh checks of the unused members, because the provider decides from the status whether a member may be removed.
     async fn update_results(&self) {
         let began = Instant::now();
         while self.pool.state().routing.has_outdated_result(began) && began.elapsed() < OUTDATED {

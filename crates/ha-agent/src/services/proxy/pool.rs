@@ -61,7 +61,7 @@ impl State {
         due
     }
 
-    /// Returns the time until which the checks of a backend may rest, which may be in the past.
+    /// Calls [`Routing::rest_until`] with the backends that have connections.
     pub(super) fn rest_until(&self, at: SocketAddr) -> Option<Instant> {
         self.routing.rest_until(at, |it| 0 < self.connections(it))
     }

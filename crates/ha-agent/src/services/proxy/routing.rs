@@ -30,10 +30,10 @@ const INTERRUPTION: Duration = Duration::from_millis(600);
 /// The pause between two checks of a backend that no client uses, while the others pass theirs on time.
 pub(crate) const IDLE_PAUSE: Duration = Duration::from_secs(5);
 
-/// The time by which a check of a backend in use may be overdue before all backends are checked.
+/// The delay of a used backend's check after which the checks of the unused backends resume.
 const PATIENCE: Duration = Duration::from_millis(50);
 
-/// The age at which a passed check no longer shows that its backend works now.
+/// The maximum age of a passed check in the proxy's status. A backend with an older result is checked again first.
 pub(super) const OUTDATED: Duration = INTERVAL.saturating_mul(LATE as u32);
 
 /// The backends, in the order of preference.
@@ -62,9 +62,9 @@ struct Backend {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pace {
     Steady,
-    /// No check is due, so the backend misses none.
+    /// The checks are paused, because the backend is unused. Checks that other backends pass meanwhile do not count against it.
     Resting,
-    /// The first check after a rest has begun at this time.
+    /// The first check after a pause has begun at this time.
     Resumed(Instant),
 }
 
@@ -138,8 +138,10 @@ impl Routing {
         }
     }
 
-    /// Returns the time until which the checks of a backend may rest, which may be in the past. Only a stable backend without clients
-    /// rests, and only until a check of one that has or would get clients is overdue.
+    /// Returns the time at which an unused backend is due for its next check, which may be in the past. That is after [`IDLE_PAUSE`], or
+    /// as soon as the check of a used backend is overdue. A backend is used if it has clients, or is the first choice for new ones.
+    ///
+    /// Returns `None` if the backend needs a check at every interval: it is used, or it or a used backend has failed recently.
     pub(super) fn rest_until(
         &self,
         at: SocketAddr,
@@ -158,7 +160,7 @@ impl Routing {
         Some(until)
     }
 
-    /// Records that the checks of a backend rest.
+    /// Records that the checks of an unused backend are paused.
     pub(super) fn rest(&mut self, at: SocketAddr) {
         self.0.iter_mut().filter(|it| it.address == at).for_each(|it| it.pace = Pace::Resting);
     }
@@ -168,7 +170,7 @@ impl Routing {
         self.0.iter_mut().filter(|it| it.address == at).for_each(|it| it.pace = Pace::Resumed(now));
     }
 
-    /// Returns true if a backend only seems to pass because its checks have rested.
+    /// Returns true if a backend counts as passing by a result older than [`OUTDATED`], because its checks were paused.
     pub(super) fn has_outdated_result(&self, now: Instant) -> bool {
         let is_old = |it: &Backend| it.last_pass.is_some_and(|time| OUTDATED <= now - time);
         self.0.iter().any(|it| it.pace != Pace::Steady && !it.is_suspect() && is_old(it))
