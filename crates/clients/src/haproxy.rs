@@ -179,6 +179,18 @@ back,cp2,0,17,DRAIN,L7OK
     }
 
     #[test]
+    fn reads_last_result_of_suspended_check() {
+        let text = TEXT
+            .replace("srv_port", "srv_check_status srv_port")
+            .replace("0 0 1 6 6443", "2 0 1 2 15 6443")
+            .replace("0 2 6443", "0 2 1 6443")
+            .replace("DOWN,L4CON", "no check,");
+        let server = &read(&text).unwrap().servers["cp1"];
+        assert!(server.is_up && !server.is_checked);
+        assert_eq!([&server.state, &server.last_check], ["UP", "L7OK"]);
+    }
+
+    #[test]
     fn refuses_truncated_answer() {
         let lines: Vec<_> = TEXT.split_inclusive('\n').collect();
         for from in 0..lines.len() - 1 {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
-use std::thread::sleep;
+use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
 use harness::backend::{Caller, Client};
@@ -90,6 +90,7 @@ fn moves_clients(on: &Front, engine: &str) {
     on.spec(&LBS, &[0, 1, 2], &format!("{engine}\n  proxy_timeouts = {{ connect = \"900ms\" }}"));
     on.apply_until_clean("reload");
     cuts_clients_of_backends_that_are_left_behind(on, &listeners);
+    serves_clients_that_connect_during_cut(on);
     moves_address_to_node_with_backend(on);
     wakes_clients_of_lost_holder(on);
     fails_over_without_list_of_clients(on);
@@ -118,6 +119,25 @@ fn cuts_clients_of_backends_that_are_left_behind(on: &Front, listeners: &Listene
     listeners.assert_cut(&["cp1"], PATIENCE);
     on.servers.resume_etcd(&on.lab);
     is_back(on, 1);
+}
+
+/// Drops the packets to one backend while new clients arrive. Those that the proxy is connecting to it must get another backend.
+fn serves_clients_that_connect_during_cut(on: &Front) {
+    let lost: SocketAddr = on.servers.address(&on.lab, 2).parse().unwrap();
+    let (listeners, to, caller) = (Listeners::of(on), on.to(), &on.trust);
+    on.lab.block_port(lost.port(), End::Anyone, BACKENDS);
+    let unserved = thread::scope(|scope| {
+        let start_client = |_| {
+            sleep(Duration::from_millis(20));
+            scope.spawn(move || Client::connect_within(PATIENCE, to, caller)?.ask())
+        };
+        let clients: Vec<_> = (0..150).map(start_client).collect();
+        clients.into_iter().map(|it| it.join().unwrap()).filter(Option::is_none).count()
+    });
+    assert_eq!(unserved, 0);
+    listeners.assert_cut(&["cp2"], FAILOVER);
+    on.lab.heal();
+    is_back(on, 2);
 }
 
 fn moves_address_to_node_with_backend(on: &Front) {

@@ -19,6 +19,8 @@ use tokio::net::UnixStream;
 pub(super) struct Findings {
     /// The backends that lose their clients.
     pub(super) cut: BTreeSet<SocketAddr>,
+    /// The backends whose remaining sessions are ended, because they were cut long enough ago.
+    pub(super) abandoned: BTreeSet<SocketAddr>,
     /// The backends that get no new clients if another one is available.
     pub(super) withheld: BTreeSet<SocketAddr>,
     /// The backends that serve, but are too far away for the checks of HAProxy.
@@ -56,7 +58,7 @@ async fn connect(run: &Path) -> io::Result<UnixStream> {
 
 /// Lists the commands that HAProxy needs. Those that cut connections come last, so that the clients find the right backends.
 fn commands(status: &Status, findings: &Findings) -> Vec<String> {
-    let Findings { cut, withheld, distant, answering, is_resting } = findings;
+    let Findings { cut, abandoned, withheld, distant, answering, is_resting } = findings;
     let is_available = |it: &Server| {
         it.is_up
             && !it.is_drained
@@ -70,7 +72,10 @@ fn commands(status: &Status, findings: &Findings) -> Vec<String> {
     for (name, server) in &status.servers {
         let (name, at) = (format!("{BACKEND_SECTION}/{name}"), &server.endpoint);
         if cut.contains(at) {
-            cuts.push(format!("set server {name} health down;shutdown sessions server {name}"));
+            cuts.push(format!("set server {name} health down"));
+        }
+        if abandoned.contains(at) {
+            cuts.push(format!("shutdown sessions server {name}"));
         }
         if server.is_drained {
             continue;
@@ -130,10 +135,13 @@ mod tests {
         assert_eq!(of(["uw", ""], &findings), "set weight back/a 1");
         assert_eq!(of(["uw", "udx"], &findings), "set weight back/a 1");
         findings.cut.insert(address(2));
-        assert_eq!(
-            of(["uw", "u"], &findings),
-            "set weight back/a 1;set server back/b health down;shutdown sessions server back/b"
-        );
+        assert_eq!(of(["uw", "u"], &findings), "set weight back/a 1;set server back/b health down");
+    }
+
+    #[test]
+    fn ends_sessions_of_abandoned_backend() {
+        let findings = Findings { abandoned: [address(2)].into(), ..Findings::default() };
+        assert_eq!(of(["u", ""], &findings), "shutdown sessions server back/b");
     }
 
     #[test]

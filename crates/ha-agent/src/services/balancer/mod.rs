@@ -7,6 +7,7 @@
 //! that another node may hold.
 
 mod clients;
+mod cuts;
 mod failover;
 mod haproxy;
 mod health;

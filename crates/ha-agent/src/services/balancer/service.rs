@@ -5,7 +5,7 @@
 #![expect(clippy::disallowed_methods, reason = "reads the proxy's files, and the clock")]
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -15,6 +15,7 @@ use formats::balancer::{Capacity, Checks, Load, REPORT, Report, haproxy_backends
 use formats::service::AgentService;
 use tokio::time::{Instant, sleep};
 
+use super::cuts::Cuts;
 use super::haproxy::{self, Findings};
 use super::nginx::Nginx;
 use super::{failover, sockets};
@@ -26,9 +27,6 @@ use crate::services::proxy::Routing;
 
 /// The pause between two reads of a file, and between two corrections of the proxy.
 pub(super) const TICK: Duration = Duration::from_millis(200);
-
-/// The pause before the connections to a backend are cut again. Some clients may have come back before the proxy knew better.
-const CUT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The time after which a report that the node yields no longer counts. A monitor that hangs must not keep the virtual IP away.
 const REPORT_LIFETIME: Duration = Duration::from_secs(2);
@@ -187,8 +185,7 @@ struct Steering {
     routing: Routing,
     /// `None` if the proxy is HAProxy.
     nginx: Option<Nginx>,
-    /// The time of the last cut of each backend that has not passed a check since.
-    cuts: BTreeMap<SocketAddr, Instant>,
+    cuts: Cuts,
     began: Instant,
     /// True while the node relies on the checks of the holder of the virtual IP.
     is_resting: bool,
@@ -203,7 +200,7 @@ impl Steering {
         let backends: Vec<_> = backends.iter().copied().collect();
         monitor.set(&backends);
         routing.set(&backends);
-        let (cuts, began) = (BTreeMap::new(), Instant::now());
+        let (cuts, began) = (Cuts::new(Duration::from_millis(checks.connect)), Instant::now());
         Self {
             checks,
             monitor,
@@ -251,7 +248,7 @@ impl Steering {
             let has_passed = matches!(event, Event::Passed { .. });
             if has_passed {
                 shared.passes.set(shared.passes.get() + 1);
-                self.cuts.remove(at);
+                self.cuts.forget(*at);
             }
             self.nginx.iter_mut().for_each(|it| it.health.note(*at, has_passed, now));
         }
@@ -264,29 +261,31 @@ impl Steering {
         } else {
             self.monitor.pace(|_| !self.is_resting);
         }
-        due.retain(|at, _| self.cuts.get(at).is_none_or(|it| CUT_PAUSE <= now - *it));
+        due.retain(|at, _| self.cuts.allows(*at, now));
         for (at, better) in &due {
-            if self.cuts.insert(*at, now).is_none() {
+            if !self.cuts.contains(*at) {
                 log(&format!(
                     "closing the connections to {at}: it does not pass its checks, but {better} does"
                 ));
             }
+            self.cuts.record(*at, now);
             self.nginx.iter_mut().for_each(|it| it.health.leave_behind(*at, *better, now));
         }
         due.into_keys().collect()
     }
 
     async fn steer(&mut self, run: &Path, cut: BTreeSet<SocketAddr>, shared: &Shared) {
+        let abandoned = self.cuts.take_abandoned(Instant::now());
         let monitor = &self.monitor;
         let is_distant = |at: &SocketAddr| {
             monitor.is_serving(*at)
-                && !self.cuts.contains_key(at)
+                && !self.cuts.contains(*at)
                 && monitor.quickest(*at).is_some_and(|it| haproxy::is_distant(&self.checks, it))
         };
-        let is_answering =
-            |at: &SocketAddr| monitor.is_answering(*at) && !self.cuts.contains_key(at);
+        let is_answering = |at: &SocketAddr| monitor.is_answering(*at) && !self.cuts.contains(*at);
         let findings = Findings {
             cut,
+            abandoned,
             withheld: monitor.withheld(),
             distant: monitor.addresses().filter(is_distant).collect(),
             answering: monitor.addresses().filter(is_answering).collect(),
@@ -304,7 +303,7 @@ impl Steering {
                 .proxy_reaches_backend
                 .set(haproxy::steer(run, &findings).await.unwrap_or(false)),
         }
-        // Neither Nginx nor an HAProxy process from before a reload takes commands.
+        // This also reaches Nginx, and HAProxy's processes from before a reload, which take no commands.
         for at in &findings.cut {
             let failure = sockets::close_those_of_proxy(&run.join("pid"), *at).err();
             log_once(
