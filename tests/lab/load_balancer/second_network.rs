@@ -8,7 +8,7 @@ use harness::lab::cgroup;
 use harness::lab::program::run;
 use harness::paths;
 use harness::processes::until;
-use harness::release::{self, Release};
+use harness::release::Release;
 
 use super::faults::FAILOVER;
 use super::front::Front;
@@ -19,6 +19,9 @@ const VIRTUAL_IP: &str = "192.0.2.100";
 
 /// The host that has the backends, the bridge of the second network, and a client in it.
 const SWITCH: usize = 3;
+
+/// The last release that sends VRRP through the interface of the virtual IP.
+const VRRP_ON_SECOND_NETWORK: &str = "f6388b61";
 
 /// Returns a process in the network namespace of a host.
 fn process(on: &Front, host: usize) -> String {
@@ -94,7 +97,7 @@ mod soak {
     #[test]
     fn updates_release_without_second_holder() {
         let Some(mut on) = front(2) else { return };
-        let release = Release::build(release::last());
+        let release = Release::build(VRRP_ON_SECOND_NETWORK);
         on.at.use_provider(release.provider(), release.agents());
         on.at.run(&["init"]).succeeds();
         on.at.apply();
