@@ -18,6 +18,10 @@ const BEHIND: u8 = 5;
 /// The number of checks that takes the place of [`BEHIND`] if both backends may have had the same failure.
 const SETTLED: u8 = 16;
 
+/// A backend that was left behind within this time needs [`SETTLED`] checks to leave another behind. Under overload, a backend recovers
+/// because it has lost its clients, and their handshakes delay the one that gets them. Moving them back would sustain the overload.
+const RECOVERY: Duration = Duration::from_secs(10);
+
 /// A backend that has missed this many checks of another one gets no new connections.
 const LATE: u8 = 3;
 
@@ -53,6 +57,8 @@ struct Backend {
     awaited: BTreeSet<SocketAddr>,
     /// The number of checks that this backend must still pass to be preferred again.
     probation: u8,
+    /// The last time at which this backend was behind another.
+    last_behind: Option<Instant>,
     /// True if the last passed check has revealed a lost leader.
     has_lost_leader: bool,
     pace: Pace,
@@ -78,14 +84,20 @@ impl Backend {
             missed: BTreeMap::new(),
             awaited: BTreeSet::new(),
             probation: 0,
+            last_behind: None,
             has_lost_leader: false,
             pace: Pace::Steady,
         }
     }
 
-    fn is_behind(&self, other: SocketAddr) -> bool {
-        let enough = if self.awaited.contains(&other) { SETTLED } else { BEHIND };
-        self.missed.get(&other).is_some_and(|it| enough <= *it)
+    fn is_behind(&self, other: &Self) -> bool {
+        let is_doubtful = self.awaited.contains(&other.address) || other.is_recovering();
+        let enough = if is_doubtful { SETTLED } else { BEHIND };
+        self.missed.get(&other.address).is_some_and(|it| enough <= *it)
+    }
+
+    fn is_recovering(&self) -> bool {
+        self.last_behind.zip(self.last_pass).is_some_and(|(behind, pass)| pass - behind < RECOVERY)
     }
 
     fn is_suspect(&self) -> bool {
@@ -125,7 +137,7 @@ impl Routing {
                 *missed = (BEHIND - 1).max(*missed);
             }
             if BEHIND <= *missed {
-                other.probation = PROBATION;
+                (other.probation, other.last_behind) = (PROBATION, Some(now));
             }
         }
     }
@@ -193,7 +205,8 @@ impl Routing {
     /// The list has `at` itself after an election: etcd does not repeat a write that it has forwarded to the lost leader, so its client
     /// would wait 7 s for the failure.
     pub(crate) fn to_cut(&self, at: SocketAddr) -> Vec<SocketAddr> {
-        let is_due = |it: &&Backend| it.address == at && it.has_lost_leader || it.is_behind(at);
+        let Some(own) = self.0.iter().find(|it| it.address == at) else { return Vec::new() };
+        let is_due = |it: &&Backend| it.address == at && it.has_lost_leader || it.is_behind(own);
         self.0.iter().filter(is_due).map(|it| it.address).collect()
     }
 
@@ -297,6 +310,16 @@ mod tests {
     #[test]
     fn ignores_transfer_of_leadership() {
         check("abc abc +abc abc", "", "abc");
+    }
+
+    #[test]
+    fn hesitates_to_move_clients_back() {
+        let failure = "bca bc bc bc bc bc";
+        check(&format!("{failure}{}", " a".repeat(15)), "a5", "abc");
+        check(&format!("{failure}{}", " a".repeat(16)), "a5 b21 c21", "abc");
+        // A backend that has kept up all along moves them as fast as ever, and so does one that has had time to recover.
+        check(&format!("{failure}{}", " ac".repeat(4)), "a5 b9", "cab");
+        check(&format!("{failure}{}{}", " abc".repeat(40), " a".repeat(5)), "a5 b50 c50", "abc");
     }
 
     #[test]
