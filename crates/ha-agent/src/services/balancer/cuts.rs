@@ -1,8 +1,11 @@
-//! The times at which the monitor takes the clients away from a backend.
+//! Schedules the cuts of a load balancer's monitor. To cut a failing backend is to disconnect its clients, so that they reconnect to
+//! another backend. Does no I/O.
 //!
-//! A cut marks the backend as down and closes the proxy's sockets to it. The monitor may lack the right to close sockets, so it also
-//! tells HAProxy to end the remaining sessions. That command must wait until no session is connecting any more: HAProxy 3.0 leaves the
-//! client of such a session without a server and without a timeout. Left alone, the session moves to another backend.
+//! A cut has two steps. First, the monitor marks the backend as down and closes the proxy's sockets to it. That closes nothing without
+//! root or the kernel's support, so the second step sends `shutdown sessions` to HAProxy.
+//!
+//! The second step waits for HAProxy's connect timeout. If the command hits a session that is still connecting, HAProxy 3.0 keeps the
+//! client open for ever, without a backend. After the timeout, HAProxy has retried such a session on another backend.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -10,13 +13,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The pause before the connections to a backend are cut again. Some clients may have come back before the proxy knew better.
+/// The minimum time between two cuts of one backend. Cuts are repeated, because clients may reconnect to the backend before the proxy
+/// treats it as down.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The time that HAProxy gets to act on the expired timeout of a connection attempt.
+/// The extra wait after HAProxy's connect timeout, in which HAProxy moves the timed-out sessions to another backend.
 const MARGIN: Duration = Duration::from_millis(200);
 
-/// The backends that were cut, and have not passed a check since.
+/// The schedule of each backend that was cut, and has not passed a health check since.
 #[derive(Debug)]
 pub(super) struct Cuts {
     /// The proxy's timeout for connecting to a backend.
@@ -26,8 +30,9 @@ pub(super) struct Cuts {
 
 #[derive(Debug)]
 struct Cut {
+    /// The time of the backend's latest cut.
     last: Instant,
-    /// The time at which the remaining sessions are to be ended. `None` once that is done.
+    /// The time at which `shutdown sessions` is due. `None` after [`Cuts::take_abandoned`] has returned the backend.
     end_of_sessions: Option<Instant>,
 }
 
@@ -40,24 +45,24 @@ impl Cuts {
         self.backends.contains_key(&backend)
     }
 
-    /// Returns true unless the backend was cut a moment ago.
+    /// Returns true if the backend may be cut now, because its last cut is at least [`PAUSE`] old or it had none.
     pub(super) fn allows(&self, backend: SocketAddr, now: Instant) -> bool {
         self.backends.get(&backend).is_none_or(|it| PAUSE <= now - it.last)
     }
 
-    /// Records a cut. It does not postpone the end of the sessions that an earlier cut has scheduled.
+    /// Records a cut, and schedules `shutdown sessions` unless an earlier cut has already scheduled it.
     pub(super) fn record(&mut self, backend: SocketAddr, now: Instant) {
         let scheduled = self.backends.get(&backend).and_then(|it| it.end_of_sessions);
         let end_of_sessions = scheduled.or(Some(now + self.connect_timeout + MARGIN));
         self.backends.insert(backend, Cut { last: now, end_of_sessions });
     }
 
-    /// Forgets a backend that has passed a check, so that its new clients keep their sessions.
+    /// Removes a backend that has passed a health check. That cancels its pending `shutdown sessions`, which would hit new clients.
     pub(super) fn forget(&mut self, backend: SocketAddr) {
         self.backends.remove(&backend);
     }
 
-    /// Returns the backends whose remaining sessions are to be ended now. Each cut is returned once.
+    /// Returns the backends for which `shutdown sessions` is due, and marks the command as sent.
     pub(super) fn take_abandoned(&mut self, now: Instant) -> BTreeSet<SocketAddr> {
         let mut abandoned = BTreeSet::new();
         for (backend, cut) in &mut self.backends {

@@ -19,7 +19,7 @@ use tokio::net::UnixStream;
 pub(super) struct Findings {
     /// The backends that lose their clients.
     pub(super) cut: BTreeSet<SocketAddr>,
-    /// The backends whose remaining sessions are ended, because they were cut long enough ago.
+    /// The backends that get `shutdown sessions`, because HAProxy's connect timeout has passed since they were marked as down.
     pub(super) abandoned: BTreeSet<SocketAddr>,
     /// The backends that get no new clients if another one is available.
     pub(super) withheld: BTreeSet<SocketAddr>,

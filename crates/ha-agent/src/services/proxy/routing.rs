@@ -57,7 +57,7 @@ struct Backend {
     awaited: BTreeSet<SocketAddr>,
     /// The number of checks that this backend must still pass to be preferred again.
     probation: u8,
-    /// The last time at which this backend was behind another.
+    /// The last time at which this backend had missed at least [`BEHIND`] checks that another backend passed.
     last_behind: Option<Instant>,
     /// True if the last passed check has revealed a lost leader.
     has_lost_leader: bool,
