@@ -58,6 +58,17 @@ fn recovers_without_apply(on: &Front) {
     });
 }
 
+/// Asserts that keepalived on this host has given up the virtual IP before its own check failed, which takes up to two seconds.
+#[track_caller]
+fn assert_yielded_at_once(on: &Front, host: usize) {
+    let log = until("keepalived's check fails", || {
+        let log = on.lab.ssh(host, "journalctl -o cat -u keepalived-api");
+        let (_, as_holder) = log.rsplit_once("Entering MASTER STATE")?;
+        as_holder.split_once("VRRP_Script(alive) failed").map(|(before, _)| before.to_owned())
+    });
+    assert!(log.contains("Entering FAULT STATE"), "{log}");
+}
+
 #[test]
 fn leaves_address_to_node_without_firewall() {
     let Some(on) = &front() else { return };
@@ -66,6 +77,9 @@ fn leaves_address_to_node_without_firewall() {
         let was_holder = on.holders(&BOTH) == [walled];
         on.lab.ssh(walled, FIREWALL);
         serves_from(on, 1 - walled, &format!("a firewall on h{walled}, holder: {was_holder}"));
+        if was_holder {
+            assert_yielded_at_once(on, walled);
+        }
         on.lab.ssh(walled, "nft delete table inet wall");
         recovers_without_apply(on);
     }

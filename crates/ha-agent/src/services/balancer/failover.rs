@@ -50,6 +50,10 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The time for which a standby relies on one answer of the holder. The next answer is due after one tick.
 const VALIDITY: Duration = Duration::from_millis(300);
 
+/// The time for which a node that begins to yield has [`Rank::Yielding`]. keepalived's check has failed twice by then, and keeps the
+/// virtual IP away only for as long as the monitor works.
+const CHECK_DELAY: Duration = Duration::from_secs(3);
+
 /// This node's view of the load balancer, for one version of the settings.
 struct Failover<'a> {
     peers: Peers,
@@ -58,6 +62,8 @@ struct Failover<'a> {
     own: watch::Sender<State>,
     /// The time since which this node holds the virtual IP.
     held_since: Cell<Option<Instant>>,
+    /// The time since which this node yields the virtual IP.
+    yields_since: Cell<Option<Instant>>,
     /// True if the proxy and keepalived run.
     is_eligible: Cell<bool>,
     /// The number of questions that this node has answered.
@@ -122,6 +128,7 @@ impl<'a> Failover<'a> {
             shared,
             own: watch::Sender::default(),
             held_since: Cell::default(),
+            yields_since: Cell::default(),
             is_eligible: Cell::default(),
             questions: Arc::default(),
             standing: RefCell::new(standing),
@@ -232,6 +239,7 @@ impl<'a> Failover<'a> {
                 clients = found.unwrap_or_default().into();
                 listed = Instant::now();
             }
+            self.decide_on_yielding();
             let error = self.publish(self.rank(holds, &clients)).err();
             log_once(&mut logged_rank, error.map(|it| format!("cannot set the priority: {it}")));
             let can_serve = self.is_eligible.get() && self.shared.reaches_backend.get();
@@ -243,7 +251,6 @@ impl<'a> Failover<'a> {
                 passes: self.shared.passes.get(),
                 clients: Some(clients.clone()),
             });
-            self.decide_on_yielding();
             sleep(TICK).await;
         }
     }
@@ -259,7 +266,9 @@ impl<'a> Failover<'a> {
     }
 
     fn rank(&self, holds: bool, clients: &Listing) -> Rank {
-        if !holds || clients.count() == 0 {
+        if self.yields_since.get().is_some_and(|since| since.elapsed() < CHECK_DELAY) {
+            Rank::Yielding
+        } else if !holds || clients.count() == 0 {
             Rank::Idle
         } else if self.others.iter().any(|other| other.precedes.get()) {
             Rank::Successor
@@ -279,10 +288,16 @@ impl<'a> Failover<'a> {
         let mut standing = self.standing.borrow_mut();
         standing.note_own(has_backend, self.questions.load(Ordering::Relaxed), now);
         let reason = standing.reason(now);
-        let did_yield = std::mem::replace(&mut shared.report.borrow_mut().yields, reason.is_some());
-        match reason {
-            Some(reason) if !did_yield => log(&format!("yielding the virtual IP: {reason}")),
-            None if did_yield => log("this node may hold the virtual IP again"),
+        shared.report.borrow_mut().yields = reason.is_some();
+        match (reason, self.yields_since.get()) {
+            (Some(reason), None) => {
+                log(&format!("yielding the virtual IP: {reason}"));
+                self.yields_since.set(Some(now));
+            }
+            (None, Some(_)) => {
+                log("this node may hold the virtual IP again");
+                self.yields_since.set(None);
+            }
             _ => {}
         }
     }
@@ -379,7 +394,7 @@ impl<'a> Failover<'a> {
 
 impl Drop for Failover<'_> {
     fn drop(&mut self) {
-        // keepalived must work alone afterwards. If the file stays, it only decides between two holders.
+        // keepalived must work alone afterwards. If the file stays, the next monitor corrects it.
         let _ = self.publish(Rank::Idle);
     }
 }

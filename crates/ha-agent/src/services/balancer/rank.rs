@@ -3,6 +3,8 @@
 //! When two holders meet, keepalived leaves the address to the one with the higher priority. That should be the one that has the clients,
 //! and it must be settled before they meet, because a paused host advertises as soon as it continues. So the monitor raises the priority
 //! through a file that keepalived tracks. A holder is never preempted, so a higher priority moves nothing by itself.
+//!
+//! The same file makes keepalived give up the address at once when the node begins to yield it.
 #![expect(clippy::disallowed_methods, reason = "writes a file of keepalived")]
 
 use std::path::Path;
@@ -12,9 +14,14 @@ use formats::balancer::Priority;
 
 use crate::services::daemon::write;
 
+/// The number that puts keepalived into its FAULT state, in which it does not hold the virtual IP.
+const FAULT: i16 = -254;
+
 /// The claim of a node to the virtual IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rank {
+    /// The node has just begun to yield the address, and keepalived's check may not have noticed that yet.
+    Yielding,
     /// The node has no clients. A standby that takes the address by mistake has this rank.
     Idle,
     /// The node holds the address, and has clients.
@@ -25,13 +32,14 @@ pub(super) enum Rank {
 
 impl Rank {
     /// Returns the number that keepalived must add to the configured priority.
-    fn bonus(self, configured: u8) -> u8 {
+    fn bonus(self, configured: u8) -> i16 {
         let priority: u8 = match self {
+            Self::Yielding => return FAULT,
             Self::Idle => configured,
             Self::Serving => 253,
             Self::Successor => 254,
         };
-        priority.saturating_sub(configured)
+        priority.saturating_sub(configured).into()
     }
 
     /// Tells keepalived this rank. A missing file stands for [`Self::Idle`].
@@ -53,7 +61,7 @@ mod tests {
 
     #[test]
     fn outranks_any_configured_priority_up_to_252() {
-        let priority = |rank: Rank, configured| configured + rank.bonus(configured);
+        let priority = |rank: Rank, configured| i16::from(configured) + rank.bonus(configured);
         assert!(priority(Rank::Idle, 252) < priority(Rank::Serving, 1));
         assert!(priority(Rank::Serving, 252) < priority(Rank::Successor, 1));
         assert_eq!(priority(Rank::Serving, 254), 254);
@@ -64,11 +72,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("bonus").display().to_string();
         let priority = Priority { configured: 200, file };
-        let ranks = [Rank::Idle, Rank::Successor, Rank::Serving, Rank::Idle];
+        let ranks = [Rank::Idle, Rank::Successor, Rank::Serving, Rank::Yielding, Rank::Idle];
         let found = ranks.map(|rank| {
             rank.publish(&priority).unwrap();
             fs::read_to_string(&priority.file).unwrap_or_default()
         });
-        assert_eq!(found, ["", "54", "53", ""]);
+        assert_eq!(found, ["", "54", "53", "-254", ""]);
     }
 }

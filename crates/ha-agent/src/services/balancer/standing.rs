@@ -14,8 +14,8 @@ use super::peers::State;
 use crate::services::lateness::Lateness;
 use crate::services::proxy::Routing;
 
-/// The time for which this node yields after another was last found to serve better. It covers the two checks that keepalived
-/// needs, so that a node whose fault comes and goes loses the address too.
+/// The time for which this node yields after another was last found to serve better. Another node takes the address in that time,
+/// even if the fault comes and goes.
 const YIELD_TIME: Duration = Duration::from_secs(3);
 
 /// This node counts as unreachable once a peer has answered it this many times, about two seconds, and no peer has asked it anything.
