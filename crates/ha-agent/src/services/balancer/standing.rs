@@ -117,6 +117,8 @@ impl Standing {
     ) {
         let Some(other) = self.others.get_mut(&at) else { return };
         let has_served = other.answers && other.could_serve.is_some();
+        // A standby checks rarely, and must not count as left behind for that.
+        self.routing.excuse(at);
         if !state.can_serve {
             self.routing.fail(at);
         } else if !has_served {
@@ -198,7 +200,7 @@ mod tests {
 
     /// Plays phases on the node a, after a healthy one. Each has its seconds, and its events: `a` has a backend, `?` is asked, `b` and
     /// `c` answer that they can serve, and `B` and `C` that they cannot. With `~` the answers are late, and with `+` they say that the
-    /// node sees a laggard. Returns the first reason, with its time in the last phase.
+    /// node sees a laggard. With `z` the others rest, and check nothing. Returns the first reason, with its time in the last phase.
     fn play(others: &str, phases: &[(u32, &str)]) -> Option<(Reason, Duration)> {
         let mut standing = Standing::new(address('a'), others.chars().map(address));
         let (mut now, mut count) = (Instant::now(), 0);
@@ -207,7 +209,7 @@ mod tests {
         for (number, (seconds, events)) in phases.iter().enumerate() {
             for tick in 1..=5 * seconds {
                 now += TICK;
-                count += 1;
+                count += u64::from(!events.contains('z'));
                 questions += u64::from(events.contains('?'));
                 standing.note_own(events.contains('a'), questions, now);
                 for other in others.chars() {
@@ -240,6 +242,12 @@ mod tests {
             assert_eq!(reason(""), (Reason::CutOff, CUT_OFF));
             assert_eq!(play(others, &[(3, "a"), (9, "")]), Some((Reason::CutOff, CUT_OFF)));
         }
+    }
+
+    #[test]
+    fn yields_as_fast_to_nodes_that_have_rested() {
+        let phases = [(4, "a?bcz"), (9, "?bc")];
+        assert_eq!(play("bc", &phases), Some((Reason::LeftBehind, 5 * TICK)));
     }
 
     #[test]
