@@ -31,6 +31,10 @@ const SERVERS: [usize; 2] = [3, 4];
 /// The shortest time for which a fault lasts. It lasts longer until every client has made progress in spite of it.
 const FAULT: Duration = Duration::from_secs(8);
 
+/// The shortest time for which packets are lost. A third of the writes may fail, which is then as much as any other fault may cost in
+/// [`ANSWER_LIMIT`]. In a shorter time, a single election of etcd could exceed that share.
+const LOSS: Duration = Duration::from_secs(30);
+
 /// The pause of a writer or a watch that the provider aims for, in seconds.
 const AIM: f64 = 3.0;
 
@@ -182,7 +186,7 @@ fn try_cell(on: &Stacked, topology: &Topology<'_>, proxy: Proxy, cell: Cell) -> 
     // New clients spread over all API servers. The old ones have left the hosts of earlier faults.
     let mut clients = Clients::start(&topology.kubeconfig, &Place::Outside);
     let holder = victim.suffer(cell.fault, || {
-        sleep(FAULT);
+        sleep(if cell.is_lossy() { LOSS } else { FAULT });
         if cell.is_observable() {
             clients.await_progress();
         }
