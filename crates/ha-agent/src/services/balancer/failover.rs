@@ -4,7 +4,6 @@
 #![expect(clippy::disallowed_methods, reason = "follows the other nodes by the clock")]
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
@@ -23,16 +22,13 @@ use super::peers::{self, Link, State};
 use super::pulse::Pulse;
 use super::rank::Rank;
 use super::service::{HolderState, Shared, TICK, changed};
+use super::sockets;
 use super::standing::Standing;
-use super::{sockets, tickle};
+use super::waking::wake;
 use crate::host::log::log;
 use crate::options::Balancer;
 use crate::services::daemon::{Logged, in_background, log_once};
 use crate::services::keepalived::{address_hook, probe};
-
-/// The pauses before the rounds of tickles, in milliseconds. The network may take a while to find the new holder, and a client answers
-/// one such segment in 500 ms.
-const ROUNDS: [u64; 8] = [0, 200, 600, 600, 1500, 3000, 6000, 12_000];
 
 /// The age at which a list of clients is dropped. They have noticed by their own pings by then.
 const LIST_LIFETIME: Duration = Duration::from_mins(1);
@@ -396,20 +392,5 @@ impl Drop for Failover<'_> {
     fn drop(&mut self) {
         // keepalived must work alone afterwards. If the file stays, the next monitor corrects it.
         let _ = self.publish(Rank::Idle);
-    }
-}
-
-/// Sends several rounds of tickles, after which the clients reconnect to this node.
-async fn wake(clients: Arc<Clients>) {
-    let count: usize = clients.values().map(BTreeSet::len).sum();
-    log(&format!("waking {count} clients of the former holder of the virtual IP"));
-    let mut logged = Logged::default();
-    for pause in ROUNDS {
-        sleep(Duration::from_millis(pause)).await;
-        let clients = Arc::clone(&clients);
-        let sent = in_background(move || {
-            clients.iter().try_for_each(|(front, clients)| tickle::send(*front, clients))
-        });
-        log_once(&mut logged, sent.await.err().map(|it| format!("cannot wake the clients: {it}")));
     }
 }

@@ -1,0 +1,31 @@
+//! The rounds in which a new holder of the virtual IP wakes the clients of the former one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::clients::Clients;
+use super::tickle;
+use crate::host::log::log;
+use crate::services::daemon::{Logged, in_background, log_once};
+
+/// The pauses before the rounds of tickles, in milliseconds. The network may take a while to find the new holder, and a client answers
+/// one such segment in 500 ms.
+const ROUNDS: [u64; 8] = [0, 200, 600, 600, 1500, 3000, 6000, 12_000];
+
+/// Sends several rounds of tickles, after which the clients reconnect to this node.
+pub(super) async fn wake(clients: Arc<Clients>) {
+    let count: usize = clients.values().map(BTreeSet::len).sum();
+    log(&format!("waking {count} clients of the former holder of the virtual IP"));
+    let mut logged = Logged::default();
+    for pause in ROUNDS {
+        sleep(Duration::from_millis(pause)).await;
+        let clients = Arc::clone(&clients);
+        let sent = in_background(move || {
+            clients.iter().try_for_each(|(front, clients)| tickle::send(*front, clients))
+        });
+        log_once(&mut logged, sent.await.err().map(|it| format!("cannot wake the clients: {it}")));
+    }
+}
