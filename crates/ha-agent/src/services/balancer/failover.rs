@@ -46,8 +46,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The time for which a standby relies on one answer of the holder. The next answer is due after one tick.
 const VALIDITY: Duration = Duration::from_millis(300);
 
-/// The time for which a node that begins to yield has [`Rank::Yielding`]. keepalived's check has failed twice by then, and keeps the
-/// virtual IP away only for as long as the monitor works.
+/// The time that keepalived's check script needs to notice that this node gives up the virtual IP. [`Rank::Yielding`] bridges only this
+/// time, because that rank would outlast a dead monitor and keep the address away.
 const CHECK_DELAY: Duration = Duration::from_secs(3);
 
 /// This node's view of the load balancer, for one version of the settings.

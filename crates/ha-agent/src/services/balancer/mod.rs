@@ -1,10 +1,15 @@
 //! The agent's part of a load balancer (ADR 0022 and 0031).
 //!
 //! `service` is the monitor that runs next to the proxy. It checks the backends, and steers the proxy through `haproxy`, or through `nginx`
-//! and `health`. With a virtual IP it also runs `failover`, which talks to the other nodes through `peers`, yields the address as
-//! `standing` decides, follows keepalived through `pulse`, raises its priority through `rank`, and wakes `clients` through `waking` and
-//! `tickle`. `sockets` lists and closes connections, and `workers` lists the proxy's processes. `nginx_start` gives Nginx a socket for an
-//! address that another node may hold.
+//! and `health`. `sockets` lists and closes connections, and `workers` lists the proxy's processes. `nginx_start` gives Nginx a socket for
+//! an address that another node may hold.
+//!
+//! With a virtual IP, the monitor also runs `failover`, which uses these modules:
+//!
+//! - `peers` exchanges this node's state with the other nodes, including the list of its `clients`.
+//! - `standing` decides whether this node should leave the virtual IP to another.
+//! - `pulse` detects a frozen keepalived, and `rank` sets keepalived's priority.
+//! - `waking` makes clients reconnect after the virtual IP has moved here, with the packets that `tickle` sends.
 
 mod clients;
 mod cuts;

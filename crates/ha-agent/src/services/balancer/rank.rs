@@ -4,7 +4,8 @@
 //! and it must be settled before they meet, because a paused host advertises as soon as it continues. So the monitor raises the priority
 //! through a file that keepalived tracks. A holder is never preempted, so a higher priority moves nothing by itself.
 //!
-//! The same file makes keepalived give up the address at once when the node begins to yield it.
+//! When the monitor decides that another node should take the virtual IP, it writes a negative number to that file. keepalived then
+//! releases the address at once.
 #![expect(clippy::disallowed_methods, reason = "writes a file of keepalived")]
 
 use std::path::Path;
@@ -20,7 +21,8 @@ const FAULT: i16 = -254;
 /// The claim of a node to the virtual IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rank {
-    /// The node has just begun to yield the address, and keepalived's check may not have noticed that yet.
+    /// The monitor has just decided to leave the virtual IP to another node. keepalived must release the address now, without waiting for
+    /// its check script to fail.
     Yielding,
     /// The node has no clients. A standby that takes the address by mistake has this rank.
     Idle,

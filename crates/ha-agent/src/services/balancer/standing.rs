@@ -117,7 +117,7 @@ impl Standing {
     ) {
         let Some(other) = self.others.get_mut(&at) else { return };
         let has_served = other.answers && other.could_serve.is_some();
-        // A standby checks rarely, and must not count as left behind for that.
+        // An idle standby checks its backends only every 5 s. Those gaps must not count as failures of that node.
         self.routing.excuse(at);
         if !state.can_serve {
             self.routing.fail(at);
@@ -200,7 +200,8 @@ mod tests {
 
     /// Plays phases on the node a, after a healthy one. Each has its seconds, and its events: `a` has a backend, `?` is asked, `b` and
     /// `c` answer that they can serve, and `B` and `C` that they cannot. With `~` the answers are late, and with `+` they say that the
-    /// node sees a laggard. With `z` the others rest, and check nothing. Returns the first reason, with its time in the last phase.
+    /// node sees a laggard. With `z`, the other nodes have paused their health checks, as idle standbys do. Returns the first reason for
+    /// node a to give up the virtual IP, and the time since the beginning of the last phase.
     fn play(others: &str, phases: &[(u32, &str)]) -> Option<(Reason, Duration)> {
         let mut standing = Standing::new(address('a'), others.chars().map(address));
         let (mut now, mut count) = (Instant::now(), 0);

@@ -1,4 +1,7 @@
-//! The rounds in which a new holder of the virtual IP wakes the clients of the former one.
+//! Makes clients reconnect after the virtual IP has moved to this node.
+//!
+//! Their connections ended on the previous node, and an idle client would notice that only after 30 to 45 s. This node therefore sends
+//! each client a TCP packet, called a tickle, that leads to a reset of its connection.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -31,8 +31,8 @@ const SERVERS: [usize; 2] = [3, 4];
 /// The shortest time for which a fault lasts. It lasts longer until every client has made progress in spite of it.
 const FAULT: Duration = Duration::from_secs(8);
 
-/// The shortest time for which packets are lost. A third of the writes may fail, which is then as much as any other fault may cost in
-/// [`ANSWER_LIMIT`]. In a shorter time, a single election of etcd could exceed that share.
+/// The minimum duration of a fault that drops packets. Such a fault may fail a third of the writes. Over 30 s, that equals the outage of
+/// 10 s that [`ANSWER_LIMIT`] allows for other faults. In a shorter test, one election of etcd could fail more than a third.
 const LOSS: Duration = Duration::from_secs(30);
 
 /// The pause of a writer or a watch that the provider aims for, in seconds.
