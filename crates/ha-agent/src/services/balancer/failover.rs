@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::clients::{Clients, Listing, MAX_AGE};
+use super::leftovers;
 use super::peers::{self, Link, State};
 use super::pulse::Pulse;
 use super::rank::Rank;
@@ -35,10 +36,6 @@ const LIST_LIFETIME: Duration = Duration::from_mins(1);
 
 /// The time after which a node that does not answer is reported.
 const SILENCE: Duration = Duration::from_secs(5);
-
-/// The time for which another node must hold the virtual IP before this one closes the connections that it has left. Until then, they
-/// survive a return of the address.
-const LEFTOVER_TIME: Duration = Duration::from_secs(10);
 
 /// The pause between two liveness checks of the proxy, and between two attempts to connect to another node.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -138,11 +135,12 @@ impl<'a> Failover<'a> {
             .iter()
             .zip(&self.others)
             .map(|((name, address), other)| self.follow(name, *address, other));
+        let is_standby = || self.held_since.get().is_none() && self.is_held_elsewhere();
         tokio::join!(
             self.serve(),
             self.follow_services(run),
             self.follow_address(),
-            self.close_leftovers(),
+            leftovers::close_regularly(&self.peers.fronts, is_standby),
             join_all(others)
         );
     }
@@ -183,32 +181,6 @@ impl<'a> Failover<'a> {
 
     fn is_held_elsewhere(&self) -> bool {
         self.others.iter().any(|other| other.holds.get())
-    }
-
-    /// Closes the connections of a former holder. Nothing else ends them for hours, and they count against the proxy's limit.
-    async fn close_leftovers(&self) {
-        let mut moved = Instant::now();
-        let mut is_clean = false;
-        loop {
-            sleep(PAUSE).await;
-            let holds = self.held_since.get().is_some();
-            if holds {
-                is_clean = false;
-            }
-            if holds || !self.is_held_elsewhere() {
-                moved = Instant::now();
-            } else if !is_clean && LEFTOVER_TIME <= moved.elapsed() {
-                is_clean = true;
-                let closed = self
-                    .peers
-                    .fronts
-                    .iter()
-                    .try_for_each(|front| sockets::close_accepted_at(*front));
-                if let Err(error) = closed {
-                    log(&format!("cannot close the connections of former clients: {error}"));
-                }
-            }
-        }
     }
 
     /// Notices when this node gains or loses the virtual IP, and updates its priority and the state that it tells the others.

@@ -10,12 +10,14 @@
 //! - `standing` decides whether this node should leave the virtual IP to another.
 //! - `pulse` detects a frozen keepalived, and `rank` sets keepalived's priority.
 //! - `waking` makes clients reconnect after the virtual IP has moved here, with the packets that `tickle` sends.
+//! - `leftovers` closes this node's connections after the virtual IP has moved away.
 
 mod clients;
 mod cuts;
 mod failover;
 mod haproxy;
 mod health;
+mod leftovers;
 mod nginx;
 mod nginx_start;
 mod peers;

@@ -44,11 +44,6 @@ pub(super) fn accepted_at(local: SocketAddr) -> io::Result<Vec<Connection>> {
     Ok(all.into_iter().filter(|it| it.local == local || local.ip().is_unspecified()).collect())
 }
 
-/// Closes the connections that [`accepted_at`] lists.
-pub(super) fn close_accepted_at(local: SocketAddr) -> io::Result<()> {
-    accepted_at(local)?.iter().try_for_each(close)
-}
-
 /// Closes the connections that the workers of a proxy have to `backend`. `pid_file` names their master process.
 pub(super) fn close_those_of_proxy(pid_file: &Path, backend: SocketAddr) -> io::Result<()> {
     let mut all = list(backend.ip(), [0, backend.port()])?;
@@ -61,7 +56,8 @@ pub(super) fn close_those_of_proxy(pid_file: &Path, backend: SocketAddr) -> io::
     all.iter().filter(|it| users.contains(&it.user)).try_for_each(close)
 }
 
-fn close(connection: &Connection) -> io::Result<()> {
+/// Closes a connection, unless it has ended since it was listed.
+pub(super) fn close(connection: &Connection) -> io::Result<()> {
     match call(DESTROY, ACKNOWLEDGE, connection.local.ip(), &connection.id) {
         // The connection has ended meanwhile.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
