@@ -16,7 +16,7 @@ use formats::etcd_proxy::SERVER_NAME;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::etcd::Proxy;
 use super::leadership::Answer;
@@ -36,6 +36,9 @@ const CHECKS_PER_LIST: usize = 4;
 
 /// The pause after a failed connection. etcd logs each failed handshake.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+
+/// The time after which etcd abandons a transfer of the leadership, with its default election timeout.
+const TRANSFER_TIME: Duration = Duration::from_secs(1);
 
 /// Checks a member until the task is aborted.
 pub(super) async fn follow(proxy: Arc<Proxy>, at: SocketAddr) {
@@ -67,24 +70,37 @@ async fn check_repeatedly(
     let mut has_rested = false;
     for count in 0..CHECKS_PER_CONNECTION {
         let began = Instant::now();
-        let read = api.read_with_quorum().await;
-        proxy.leadership().note_read(began.elapsed(), Instant::now());
-        let term = read.map_err(|it| chain(&it))?;
-        proxy.pool.state().routing.pass(at, term, Instant::now());
-        if std::mem::take(logged).has_failure() {
-            log(&format!("{at} passes its check again"));
-        }
-        cut(proxy, at).await;
-        if count % CHECKS_PER_LIST == 0 {
-            let listed = api.voter_addresses().await.map_err(|it| chain(&it))?;
-            proxy.members().report(at, listed);
-        }
+        proxy.leadership().begin_check(at, began);
+        let checked = check(proxy, at, api, count % CHECKS_PER_LIST == 0, logged).await;
+        proxy.leadership().end_check(at, checked.is_ok(), Instant::now());
+        checked?;
         // A rest ends a little after a check would have been due. Making up for that check keeps a failover as quick as without rests.
         let catches_up = has_rested && began.elapsed() < INTERVAL;
         has_rested = rest(proxy, at).await;
         if !has_rested && !catches_up {
             sleep(INTERVAL).await;
         }
+    }
+    Ok(())
+}
+
+/// Checks a member once, and cuts the connections that are due. With `lists_members`, also asks for the member list.
+async fn check(
+    proxy: &Proxy,
+    at: SocketAddr,
+    api: &Api,
+    lists_members: bool,
+    logged: &mut Logged,
+) -> Result<(), String> {
+    let term = api.read_with_quorum().await.map_err(|it| chain(&it))?;
+    proxy.pool.state().routing.pass(at, term, Instant::now());
+    if std::mem::take(logged).has_failure() {
+        log(&format!("{at} passes its check again"));
+    }
+    cut(proxy, at).await;
+    if lists_members {
+        let listed = api.voter_addresses().await.map_err(|it| chain(&it))?;
+        proxy.members().report(at, listed);
     }
     Ok(())
 }
@@ -109,7 +125,7 @@ async fn rest(proxy: &Proxy, at: SocketAddr) -> bool {
     true
 }
 
-/// While the cluster is slow, measures how soon the member answers by itself. Makes it hand over the leadership if it alone is late.
+/// While the cluster is slow, measures how soon the member answers by itself. Makes it hand over the leadership if it is the cause.
 async fn follow_leader(proxy: &Proxy, at: SocketAddr, api: &Api) -> Infallible {
     loop {
         sleep(INTERVAL).await;
@@ -125,8 +141,9 @@ async fn follow_leader(proxy: &Proxy, at: SocketAddr, api: &Api) -> Infallible {
         let Some(successor) = proxy.leadership().note(at, answer, &order, Instant::now()) else {
             continue;
         };
-        log(&format!("moving etcd's leadership from {at} to {successor:x}: it alone answers late"));
-        if let Err(error) = api.move_leader(successor).await {
+        log(&format!("moving etcd's leadership from {at} to {successor:x}: it slows the cluster"));
+        // etcd does not answer if it abandons the transfer. The next round then asks again.
+        if let Ok(Err(error)) = timeout(TRANSFER_TIME, api.move_leader(successor)).await {
             log(&chain(&error));
         }
     }
