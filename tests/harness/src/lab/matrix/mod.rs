@@ -2,7 +2,8 @@
 //! Only client-go's [`Clients`] judge the result.
 //!
 //! Two properties are required: the API keeps answering while one host is faulty, and afterwards the cluster is healthy without an
-//! apply. `CELLS` selects the cells whose names contain one of its comma-separated texts.
+//! apply. `CELLS` has comma-separated texts, and each in turn selects the cells whose names contain it. So a repeated text repeats its
+//! cells on the same cluster.
 
 mod cells;
 mod inject;
@@ -132,9 +133,9 @@ pub fn run(layout: Layout, is_chosen: impl Fn(&Cell) -> bool) -> Option<Vec<Outc
     };
     let topology = on.topology(&MEMBERS, servers);
     let filter = std::env::var("CELLS").unwrap_or_default();
-    let is_named = |cell: &Cell| filter.split(',').any(|text| cell.to_string().contains(text));
+    let named = |text| layout.cells().into_iter().filter(move |it| it.to_string().contains(text));
     let mut outcomes = Vec::new();
-    for cell in layout.cells().into_iter().filter(is_chosen).filter(is_named) {
+    for cell in filter.split(',').flat_map(named).filter(is_chosen) {
         let outcome = try_cell(&on, &topology, proxy, cell);
         let is_ill = outcome.illness.is_some();
         outcomes.push(outcome);
