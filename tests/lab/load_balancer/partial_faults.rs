@@ -172,3 +172,37 @@ fn wakes_live_client_among_dead_ones() {
     eprintln!("the live client noticed after {:?}", began.elapsed());
     assert!(began.elapsed() < FAILOVER);
 }
+
+#[test]
+fn wakes_client_that_has_reused_its_port() {
+    let Some(on) = &front() else { return };
+    let (first, _) = on.settled_on(&BOTH);
+    // The client connects twice from one port, and waits for the end of each connection.
+    let script = format!(
+        "for $round (1, 2) {{ $socket = IO::Socket::INET->new(LocalPort => 20000, PeerAddr => \"{}\") or die; \
+         system \"touch /root/connected-$round\"; sysread $socket, $byte, 1; close $socket }}",
+        on.to()
+    );
+    let home = on.lab.hosts[BACKENDS].root().join("root");
+    std::fs::write(home.join("client.pl"), script).unwrap();
+    let await_connection = |round: u8| {
+        let connected = home.join(format!("connected-{round}"));
+        until("the client is connected", || connected.exists().then_some(()));
+        // The other node learns of the client, and a keepalived that has just started passes its check.
+        sleep(Duration::from_secs(2));
+    };
+    on.lab
+        .ssh(BACKENDS, "systemd-run --quiet --unit=client perl -MIO::Socket::INET /root/client.pl");
+    await_connection(1);
+    on.lab.ssh(first, "systemctl restart keepalived-api");
+    await_connection(2);
+    assert_eq!(on.holders(&BOTH), [1 - first]);
+    let leftover = on.lab.ssh(first, "ss -Htn state established dport 20000");
+    assert!(!leftover.trim().is_empty(), "the first holder has already closed its connection");
+
+    on.lab.ssh(1 - first, "systemctl stop keepalived-api");
+    until_within(FAILOVER, "the client notices", || {
+        let state = on.lab.ssh(BACKENDS, "systemctl show --value -p ActiveState client");
+        (state.trim() == "inactive").then_some(())
+    });
+}

@@ -4,13 +4,14 @@
 //! each client a TCP packet, called a tickle, that leads to a reset of its connection.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::clients::Clients;
-use super::tickle;
+use super::{sockets, tickle};
 use crate::host::log::log;
 use crate::services::daemon::{Logged, in_background, log_once};
 
@@ -22,6 +23,10 @@ const ROUNDS: [u64; 8] = [0, 200, 600, 600, 1500, 3000, 6000, 12_000];
 pub(super) async fn wake(clients: Arc<Clients>) {
     let count: usize = clients.values().map(BTreeSet::len).sum();
     log(&format!("waking {count} clients of the former holder of the virtual IP"));
+    let listed = Arc::clone(&clients);
+    if let Err(error) = in_background(move || close_own_connections(&listed)).await {
+        log(&format!("cannot close the connections of former clients: {error}"));
+    }
     let mut logged = Logged::default();
     for pause in ROUNDS {
         sleep(Duration::from_millis(pause)).await;
@@ -31,4 +36,15 @@ pub(super) async fn wake(clients: Arc<Clients>) {
         });
         log_once(&mut logged, sent.await.err().map(|it| format!("cannot wake the clients: {it}")));
     }
+}
+
+/// Closes this node's own connections that have the same addresses and ports as those of the former holder.
+///
+/// Such a connection is left from an earlier time in which this node had the virtual IP, and its client has used the port again. While it
+/// is open, the kernel ignores the client's packets in place of resetting them, so no tickle would help.
+fn close_own_connections(clients: &Clients) -> io::Result<()> {
+    clients.iter().try_for_each(|(front, clients)| {
+        let own = sockets::accepted_at(*front)?;
+        own.iter().filter(|it| clients.contains(&it.remote)).try_for_each(sockets::close)
+    })
 }
