@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use clients::kubernetes::with_deadline;
 use host::HostError;
 use planner::{Next, Step};
 use tokio::select;
@@ -244,7 +245,7 @@ impl<O, S: Step> RunState<O, S> {
         }
         self.observed = None;
         run.progress.report(&step);
-        let performed = world.perform(&step).await;
+        let performed = with_deadline(run.by, world.perform(&step)).await;
         let (took, hosts) = (began.elapsed(), step.hosts().join(" "));
         match performed {
             Ok(()) => {

@@ -10,7 +10,7 @@ use serde_json::json;
 use time::{Date, Month, OffsetDateTime, Time, UtcOffset};
 use tokio::time::timeout;
 
-use super::{Answer, Api, CallError, MAX_RESPONSE_BYTES, REQUEST_TIMEOUT, Request};
+use super::{Answer, Api, CallError, MAX_RESPONSE_BYTES, PROBE_TIMEOUT, Request};
 use crate::body::Lines;
 
 /// API path of the Leases in `kube-system`.
@@ -95,7 +95,7 @@ impl Api {
         let call = format!("watch the Lease of {component}");
         let leases = LEASES.trim_end_matches('/');
         let path = format!("{leases}?watch=true&fieldSelector=metadata.name%3D{component}");
-        let begun = timeout(REQUEST_TIMEOUT, self.begin(&call, Method::GET, &path, None)).await;
+        let begun = timeout(PROBE_TIMEOUT, self.begin(&call, Method::GET, &path, None)).await;
         let response = begun.map_err(|_| CallError::Late(call.clone()))??;
         if response.status() != StatusCode::OK {
             return Err(Answer::read(&call, response).await?.into_error(call));
@@ -167,6 +167,16 @@ impl Api {
         }
     }
 
+    /// Sends a write to the component's Lease through admission, without storing it.
+    ///
+    /// # Errors
+    /// The request fails or is refused.
+    #[boxed]
+    pub async fn try_lease_write(&self, component: &str) -> Result<(), CallError> {
+        let path = format!("{LEASES}{component}?dryRun=All");
+        self.request(Request::Patch(&json!({})), &path).await.map(drop)
+    }
+
     async fn clear(&self, component: &str, found: &Object) -> Result<(), CallError> {
         let path = format!("{LEASES}{component}");
         // With the resource version, the patch is a compare-and-swap. The other values are those that client-go writes for a release.
@@ -183,7 +193,7 @@ impl Api {
     /// The component does not answer, or rejects the request.
     #[boxed]
     pub async fn is_leader(&self, component: &str) -> Result<bool, CallError> {
-        let answer = self.send(Method::GET, "/metrics", None).await?;
+        let answer = self.probe("/metrics").await?;
         if answer.status != StatusCode::OK {
             return Err(answer.into_error(format!("read the metrics of {component}")));
         }

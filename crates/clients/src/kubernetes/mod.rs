@@ -1,8 +1,10 @@
 //! A minimal Kubernetes API client for managing a control plane and its nodes: one connection to one API server, over any stream.
 //!
-//! Requests are never retried here. If a response is lost, the next observation shows whether the request took effect.
+//! Only a throttled request is repeated here. If a response is lost, the next observation shows whether the request took effect.
 
 mod binding;
+mod error;
+mod exchange;
 #[cfg(any(test, feature = "testing"))]
 pub mod fake;
 mod lease;
@@ -15,62 +17,25 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
-use http::header::CONTENT_TYPE;
 use http::{Method, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
-use tonic::body::Body;
-use tonic::codegen::Service as _;
 
 use self::binding::Existing;
 pub use self::binding::{Binding, NameError, Subject};
+pub use self::error::{CallError, names_admission};
+pub use self::exchange::with_deadline;
+use self::exchange::{Answer, MAX_RESPONSE_BYTES, PROBE_TIMEOUT};
 pub use self::lease::{Lease, LeaseWatch, controller_address, controller_port, holder_host};
 pub use self::objects::Request;
-use super::body;
 pub use super::etcd::{Channel, Credentials, OpenError};
 
-/// Timeout of one request. An API server's own timeout is 60 s, but these requests normally take milliseconds.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of the handshake on a stream that is already connected.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum size of a response. It fits one page of object metadata with annotations of the maximum size.
-const MAX_RESPONSE_BYTES: usize = 32 << 20;
-/// Maximum number of characters that an error quotes from a response.
-const MAX_QUOTED: usize = 500;
 
 /// A connection to one API server.
 #[derive(Clone, Debug)]
 pub struct Api(Channel);
-
-/// The failure of a request to an API server.
-#[derive(Debug, thiserror::Error)]
-pub enum CallError {
-    /// The connection could not be established.
-    #[error("cannot connect")]
-    Open(#[from] OpenError),
-    /// The server responded with an unexpected HTTP status.
-    #[error("cannot {call}: {status}: {reported}")]
-    Status {
-        /// The operation, as an imperative phrase.
-        call: String,
-        status: StatusCode,
-        /// The server's error message, or the beginning of the response body.
-        reported: String,
-    },
-    /// The connection broke, or the response was malformed.
-    #[error("cannot {0}: the connection broke")]
-    Broken(String, #[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The request timed out. It may still have taken effect.
-    #[error("cannot {0}: the request timed out")]
-    Late(String),
-}
-
-/// An HTTP response of an API server.
-pub(super) struct Answer {
-    status: StatusCode,
-    date: Option<String>,
-    text: Vec<u8>,
-}
 
 impl Api {
     /// Opens a connection over `stream`, and verifies that the server's certificate is valid for `address`.
@@ -102,7 +67,7 @@ impl Api {
             timeout(OPEN_TIMEOUT, Channel::open_as(stream, name, &Credentials::trusting(ca)?))
                 .await;
         let api = Self(opened.map_err(|_| CallError::Late("connect".to_owned()))??);
-        let answer = api.send(Method::GET, path, None).await?;
+        let answer = api.probe(path).await?;
         if answer.status == StatusCode::OK {
             Ok(())
         } else {
@@ -126,7 +91,7 @@ impl Api {
     /// The server does not answer.
     #[boxed]
     pub async fn failed_checks(&self, path: &str) -> Result<Option<Vec<String>>, CallError> {
-        let answer = self.send(Method::GET, path, None).await?;
+        let answer = self.probe(path).await?;
         Ok((answer.status != StatusCode::OK).then(|| failed_checks(&answer.text)))
     }
 
@@ -148,7 +113,7 @@ impl Api {
     /// that works, and 500 or nothing if it does not. Its `/healthz` succeeds in both cases.
     #[boxed]
     pub async fn reaches_api_server(&self) -> bool {
-        let answer = timeout(OPEN_TIMEOUT, self.send(Method::GET, "/metrics/slis", None)).await;
+        let answer = timeout(OPEN_TIMEOUT, self.probe("/metrics/slis")).await;
         matches!(answer, Ok(Ok(it)) if !it.status.is_server_error())
     }
 
@@ -159,7 +124,7 @@ impl Api {
     /// The server does not answer.
     #[boxed]
     pub async fn is_ready_or_refuses(&self) -> Result<bool, CallError> {
-        Ok(!self.send(Method::GET, "/readyz", None).await?.status.is_server_error())
+        Ok(!self.probe("/readyz").await?.status.is_server_error())
     }
 
     /// Returns the server's version, such as `1.34.4`.
@@ -246,70 +211,15 @@ impl Api {
             }
         }
     }
-
-    #[boxed]
-    async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<String>,
-    ) -> Result<Answer, CallError> {
-        let call = format!("{method} {path}");
-        timeout(REQUEST_TIMEOUT, self.exchange(&call, method, path, body))
-            .await
-            .unwrap_or(Err(CallError::Late(call)))
-    }
-
-    async fn exchange(
-        &self,
-        call: &str,
-        method: Method,
-        path: &str,
-        body: Option<String>,
-    ) -> Result<Answer, CallError> {
-        Answer::read(call, self.begin(call, method, path, body).await?).await
-    }
-
-    /// Sends a request, and returns the response before its body has arrived.
-    async fn begin(
-        &self,
-        call: &str,
-        method: Method,
-        path: &str,
-        body: Option<String>,
-    ) -> Result<http::Response<hyper::body::Incoming>, CallError> {
-        let broken =
-            |err: Box<dyn std::error::Error + Send + Sync>| CallError::Broken(call.to_owned(), err);
-        let media = if path.ends_with(objects::APPLY) {
-            "application/apply-patch+yaml"
-        } else if method == Method::PATCH {
-            "application/merge-patch+json"
-        } else {
-            "application/json"
-        };
-        let request = http::Request::builder()
-            .method(method)
-            .uri(format!("https://kubernetes{path}"))
-            .header(CONTENT_TYPE, media)
-            .header(http::header::ACCEPT, secrets::accepted(path))
-            .body(body.map_or_else(Body::empty, Body::new))
-            .map_err(|err| broken(Box::new(err)))?;
-        let mut channel = self.0.clone();
-        std::future::poll_fn(|it| channel.poll_ready(it))
-            .await
-            .map_err(|err| broken(Box::new(err)))?;
-        channel.call(request).await.map_err(|err| broken(Box::new(err)))
-    }
 }
 
 /// Returns the names of the checks of a kubelet's `/healthz` that fail, or `None` if the kubelet does not answer.
 pub async fn kubelet_failed_checks(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> Option<Vec<String>> {
-    let answer =
-        timeout(REQUEST_TIMEOUT, crate::plain::get(stream, "/healthz", MAX_RESPONSE_BYTES))
-            .await
-            .ok()??;
+    let answer = timeout(PROBE_TIMEOUT, crate::plain::get(stream, "/healthz", MAX_RESPONSE_BYTES))
+        .await
+        .ok()??;
     Some(failed_checks(&answer))
 }
 
@@ -318,25 +228,4 @@ fn failed_checks(answer: &[u8]) -> Vec<String> {
     let text = String::from_utf8_lossy(answer);
     let names = text.lines().filter_map(|it| it.strip_prefix("[-]")?.split(' ').next());
     names.map(str::to_owned).collect()
-}
-
-impl Answer {
-    async fn read(
-        call: &str,
-        response: http::Response<hyper::body::Incoming>,
-    ) -> Result<Self, CallError> {
-        let status = response.status();
-        let date = response.headers().get(http::header::DATE);
-        let date = date.and_then(|it| it.to_str().ok()).map(str::to_owned);
-        let text = body::whole(response.into_body(), MAX_RESPONSE_BYTES).await;
-        let incomplete = "the response body is incomplete or too large";
-        let text = text.ok_or_else(|| CallError::Broken(call.to_owned(), incomplete.into()))?;
-        Ok(Self { status, date, text })
-    }
-
-    fn into_error(self, call: String) -> CallError {
-        let text = String::from_utf8_lossy(&self.text);
-        let reported = text.chars().take(MAX_QUOTED).collect();
-        CallError::Status { call, status: self.status, reported }
-    }
 }

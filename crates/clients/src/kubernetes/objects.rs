@@ -42,12 +42,6 @@ struct PageMetadata {
     r#continue: Option<String>,
 }
 
-/// The body of a rejection.
-#[derive(Deserialize)]
-struct Status {
-    message: String,
-}
-
 impl Api {
     /// Sends a request and returns the response's JSON body, or `None` if the object does not exist.
     ///
@@ -92,18 +86,13 @@ impl Api {
         if status == StatusCode::NOT_FOUND && query.is_empty() {
             return Ok(None);
         }
-        let reported = if status.is_success() {
-            match serde_json::from_slice(&answer.text) {
-                Ok(object) => return Ok(Some(object)),
-                Err(error) => format!("cannot parse the response: {error}"),
-            }
-        } else {
-            match serde_json::from_slice::<Status>(&answer.text) {
-                Ok(rejection) => rejection.message,
-                Err(_) => return Err(answer.into_error(call)),
-            }
-        };
-        Err(CallError::Status { call, status, reported })
+        if !status.is_success() {
+            return Err(answer.into_error(call));
+        }
+        serde_json::from_slice(&answer.text).map(Some).map_err(|error| {
+            let reported = format!("cannot parse the response: {error}");
+            CallError::Status { call, status, reported }
+        })
     }
 
     /// Waits until the object `name` of a collection has changed since the resource version `since`. It may also return earlier, and has
@@ -146,12 +135,5 @@ impl Api {
                 return Ok(all);
             }
         }
-    }
-}
-
-impl CallError {
-    /// Returns the HTTP status, if the server responded.
-    pub fn status(&self) -> Option<u16> {
-        if let Self::Status { status, .. } = self { Some(status.as_u16()) } else { None }
     }
 }

@@ -7,6 +7,8 @@ use serde::Deserialize;
 use super::{Api, CallError};
 
 const LIST: &str = "/api/v1/secrets?limit=100";
+/// A label that no Secret has.
+const UNUSED_LABEL: &str = "terraform-provider-ha-probe";
 
 #[derive(Deserialize)]
 struct Page {
@@ -65,6 +67,20 @@ impl Api {
                 return Ok(all);
             }
         }
+    }
+
+    /// Lets the server read all Secrets, without returning any. It answers from its cache, unless that is stuck at a Secret which it cannot
+    /// decrypt. Then it reads etcd after 3 s, and its error names the Secret.
+    ///
+    /// # Errors
+    /// The server reports an error, or does not answer in the time of a health probe.
+    #[boxed]
+    pub async fn check_secrets(&self) -> Result<(), CallError> {
+        let answer = self.probe(&format!("{LIST}&labelSelector={UNUSED_LABEL}")).await?;
+        if answer.status != StatusCode::OK {
+            return Err(answer.into_error("list the Secrets".to_owned()));
+        }
+        Ok(())
     }
 
     /// Makes the server encrypt a Secret with its current key, by sending an empty patch.

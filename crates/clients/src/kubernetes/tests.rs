@@ -8,9 +8,12 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
+use tokio::time::{Instant, sleep};
 use tokio_rustls::TlsAcceptor;
+use tonic::body::Body;
 
 use super::*;
+use crate::body;
 use crate::tls::backend;
 
 /// Method, path and body of each request.
@@ -23,6 +26,14 @@ async fn api(status: u16, text: &'static str) -> (Api, Asked) {
 
 /// Connects to a fake API server whose response depends on the request's method.
 async fn api_that(
+    answer: impl Fn(&http::Method) -> (u16, String) + Send + Sync + 'static,
+) -> (Api, Asked) {
+    slow_api(Duration::ZERO, answer).await
+}
+
+/// Connects to a fake API server that responds after a delay. It asks for a pause of 2 s with each status 429.
+async fn slow_api(
+    delay: Duration,
     answer: impl Fn(&http::Method) -> (u16, String) + Send + Sync + 'static,
 ) -> (Api, Asked) {
     let address = Ipv4Addr::LOCALHOST.into();
@@ -60,8 +71,10 @@ async fn api_that(
                 let body = body::whole(request.into_body(), 1 << 20).await.unwrap();
                 let body = String::from_utf8(body).unwrap();
                 log.lock().unwrap().push(format!("{line} {body}").trim().to_owned());
+                sleep(delay).await;
                 let response = http::Response::builder()
                     .status(status)
+                    .header("retry-after", "2")
                     .header("date", "Sun, 29 Nov 2026 14:58:02 GMT")
                     .body(Body::new(text));
                 Ok::<_, std::convert::Infallible>(response.unwrap())
@@ -104,7 +117,7 @@ async fn creates_binding_once() {
     assert!(edited.bind(&binding).await.unwrap());
     assert!(asked.lock().unwrap()[2].starts_with(&format!("PUT {}", binding.path())));
     let refused = api(403, "{\"message\":\"no\"}").await.0.bind(&binding).await.unwrap_err();
-    let expected = "cannot create the ClusterRoleBinding ha:cluster-admins: 403 Forbidden: {\"message\":\"no\"}";
+    let expected = "cannot create the ClusterRoleBinding ha:cluster-admins: 403 Forbidden: no";
     assert_eq!(refused.to_string(), expected);
 }
 
@@ -169,5 +182,61 @@ async fn returns_status_and_message_of_rejection() {
         let error = api(code, body).await.0.request(Request::Get, "/x").await.unwrap_err();
         assert_eq!(error.status(), Some(code));
         assert!(matches!(error, CallError::Status { reported, .. } if reported == message));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waits_for_answer_of_slow_server_but_not_for_its_probes() {
+    let answer = |_: &http::Method| (500, r#"{"message":"failed calling webhook"}"#.to_owned());
+    let (api, _) = slow_api(Duration::from_mins(1), answer).await;
+    let error = api.request(Request::Get, "/x").await.unwrap_err();
+    assert_eq!(error.refusal(), Some("failed calling webhook"));
+    assert!(matches!(api.is_ready().await, Err(CallError::Late(_))));
+}
+
+#[tokio::test(start_paused = true)]
+#[allow(clippy::disallowed_methods, reason = "measures the paused clock")]
+async fn ends_request_at_deadline() {
+    let (api, _) = slow_api(Duration::from_mins(5), |_| (200, "{}".to_owned())).await;
+    for (left, expected) in [(0, 10), (30, 30), (600, 65)] {
+        let began = Instant::now();
+        let deadline = began + Duration::from_secs(left);
+        let answer = with_deadline(deadline, api.request(Request::Get, "/x")).await;
+        assert!(matches!(answer, Err(CallError::Late(_))));
+        assert_eq!(began.elapsed().as_secs(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeats_throttled_request() {
+    let statuses = Mutex::new(vec![200, 429, 429]);
+    let (busy, asked) =
+        api_that(move |_| (statuses.lock().unwrap().pop().unwrap(), "{}".to_owned())).await;
+    assert!(busy.request(Request::Get, "/x").await.unwrap().is_some());
+    assert_eq!(asked.lock().unwrap().len(), 3);
+
+    let (flooded, asked) = api(429, "Too many requests").await;
+    assert_eq!(flooded.request(Request::Get, "/x").await.unwrap_err().status(), Some(429));
+    assert_eq!(asked.lock().unwrap().len(), 33, "one request every 2 s");
+
+    let (budget, asked) = api(429, "Cannot evict pod").await;
+    assert!(budget.request(Request::Get, "/pods/x/eviction").await.is_err());
+    assert_eq!(asked.lock().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn tells_refusal_from_passing_failure() {
+    let cases = [
+        (422, "ValidatingAdmissionPolicy 'labels' denied request", true),
+        (409, r#"admission webhook "guard" denied the request"#, true),
+        (500, r#"failed calling webhook "guard": connection refused"#, true),
+        (504, "request did not complete within requested timeout", true),
+        (409, "the object has been modified", false),
+        (401, "Unauthorized", false),
+        (500, "etcdserver: leader changed", false),
+    ];
+    for (status, text, is_refusal) in cases {
+        let error = api(status, text).await.0.request(Request::Get, "/x").await.unwrap_err();
+        assert_eq!(error.refusal().is_some(), is_refusal, "{text}");
     }
 }

@@ -1,0 +1,60 @@
+//! The failures of requests to an API server.
+
+use http::StatusCode;
+
+use super::OpenError;
+
+/// The failure of a request to an API server.
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    /// The connection could not be established.
+    #[error("cannot connect")]
+    Open(#[from] OpenError),
+    /// The server responded with an unexpected HTTP status.
+    #[error("cannot {call}: {status}: {reported}")]
+    Status {
+        /// The operation, as an imperative phrase.
+        call: String,
+        status: StatusCode,
+        /// The server's error message, or the beginning of the response body.
+        reported: String,
+    },
+    /// The connection broke, or the response was malformed.
+    #[error("cannot {0}: the connection broke")]
+    Broken(String, #[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The request timed out. It may still have taken effect.
+    #[error("cannot {0}: the request timed out")]
+    Late(String),
+}
+
+impl CallError {
+    /// Returns the HTTP status, if the server responded.
+    pub fn status(&self) -> Option<u16> {
+        if let Self::Status { status, .. } = self { Some(status.as_u16()) } else { None }
+    }
+
+    /// Returns the API server's message if it has refused the request, so that sending it again now would not help. That includes
+    /// a webhook that cannot be called, and a request that exceeded the server's own timeout.
+    pub fn refusal(&self) -> Option<&str> {
+        let Self::Status { status, reported, .. } = self else { return None };
+        // A webhook chooses the status of its denial, and one that cannot be called causes status 500.
+        let is_from_admission = names_admission(reported);
+        let may_pass = [
+            StatusCode::UNAUTHORIZED,
+            StatusCode::CONFLICT,
+            StatusCode::GONE,
+            StatusCode::TOO_MANY_REQUESTS,
+        ];
+        let is_rejected = status.is_client_error() && !may_pass.contains(status);
+        if is_from_admission || is_rejected || *status == StatusCode::GATEWAY_TIMEOUT {
+            return Some(reported);
+        }
+        None
+    }
+}
+
+/// Returns true if an API server's message names a webhook or an admission policy. Those are objects in the cluster, and no setting of
+/// the API server.
+pub fn names_admission(message: &str) -> bool {
+    message.contains("webhook") || message.contains("AdmissionPolicy")
+}
