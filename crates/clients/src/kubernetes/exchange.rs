@@ -47,7 +47,7 @@ async fn time_limit() {
 pub(super) struct Answer {
     pub(super) status: StatusCode,
     pub(super) date: Option<String>,
-    retry_after: Option<Duration>,
+    pub(super) retry_after: Option<Duration>,
     pub(super) text: Vec<u8>,
 }
 

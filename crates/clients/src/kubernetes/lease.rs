@@ -273,7 +273,8 @@ mod tests {
                 r#"{{"kind":"Lease","spec":{{"holderIdentity":"a_1","leaseDurationSeconds":15,"renewTime":{renewed}}}}}"#
             );
             let date = Some("Sun, 29 Nov 2026 14:58:02 GMT".to_owned());
-            let answer = Answer { status: StatusCode::OK, date, text: text.into_bytes() };
+            let answer =
+                Answer { status: StatusCode::OK, date, retry_after: None, text: text.into_bytes() };
             let found = match read(&answer) {
                 Ok(lease) => lease.map_or("nobody".to_owned(), |it| it.holder),
                 Err(error) => error.to_owned(),
