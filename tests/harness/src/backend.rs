@@ -58,7 +58,7 @@ pub struct Trust {
     /// Its private key in PEM, for external servers.
     pub key: String,
     caller: Caller,
-    server: Arc<ServerConfig>,
+    pub(crate) server: Arc<ServerConfig>,
 }
 
 impl Deref for Trust {
@@ -73,8 +73,13 @@ impl Trust {
     /// Generates a new certificate.
     #[expect(clippy::new_without_default, reason = "no two are equal")]
     pub fn new() -> Self {
+        Self::for_name("kubernetes")
+    }
+
+    /// Generates a certificate for this DNS name or IP address.
+    pub(crate) fn for_name(name: &str) -> Self {
         let key = KeyPair::generate().unwrap();
-        let params = CertificateParams::new(["kubernetes".to_owned()]).unwrap();
+        let params = CertificateParams::new([name.to_owned()]).unwrap();
         let certificate = params.self_signed(&key).unwrap();
         let der: CertificateDer<'static> = certificate.der().clone();
         let config = trusting([der.clone()]).with_no_client_auth();
@@ -160,7 +165,7 @@ fn serve(name: &str, stream: TcpStream, config: Arc<ServerConfig>, state: &State
 }
 
 /// Reads an HTTP head, up to the empty line.
-fn head(stream: &mut impl std::io::Read) -> Option<String> {
+pub(crate) fn head(stream: &mut impl std::io::Read) -> Option<String> {
     let mut text = Vec::new();
     let mut byte = [0];
     while !text.ends_with(b"\r\n\r\n") {

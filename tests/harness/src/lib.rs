@@ -24,6 +24,7 @@ pub mod gateway;
 pub mod guide;
 pub mod hand_made_etcd;
 pub mod lab;
+pub mod lived_in;
 pub mod load;
 pub mod local_control_plane;
 pub mod local_etcd;
