@@ -4,21 +4,25 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use clients::etcd::Credentials;
+use clients::etcd::{Api, Credentials};
 use formats::consumers::Consumers;
+use host::messages::FactsRequest;
 use host::{Host, HostError};
 use planner::etcd::ClusterName;
-use planner::health::Unusable;
+use planner::health::{Space, Unusable};
 
 use super::journal::Journal;
-use crate::drivers::Issued;
 use crate::drivers::ca_rotation::read_text;
 use crate::drivers::signing::{ClientKey, Issuer};
+use crate::drivers::{Issued, split_answers};
 use crate::engine::record::Claim;
-use crate::engine::{Fleet, FleetKey};
+use crate::engine::{Fleet, FleetKey, chain};
 
 /// The resource kind in the records on hosts.
 pub const KIND: &str = "etcd_cluster";
+
+/// The quota of a member that was started without one.
+const DEFAULT_QUOTA: u64 = 2 << 30;
 
 /// The name of a member's server certificate.
 pub(super) const SERVER: &str = "server";
@@ -77,6 +81,40 @@ pub(super) async fn credentials_of_host(
     let (certificate, trusted) =
         tokio::try_join!(host.sign_for_client(request), read_text(host, &directory, "ca.crt"))?;
     Credentials::new(&trusted, &certificate, &key.key()).map_err(|error| failed(error.to_string()))
+}
+
+/// Returns the size and the quota of each member's database, and the reason for each member that did not report them.
+pub(super) async fn spaces(
+    fleet: &Fleet,
+    access: &Access,
+) -> (BTreeMap<FleetKey, Space>, BTreeMap<FleetKey, Unusable>) {
+    let credentials = credentials(fleet, access).await;
+    let answers = fleet.observe(async |key, host| {
+        let failed = |reason: String| HostError::Failed {
+            host: host.name().clone(),
+            call: "read the size of the database".to_owned(),
+            reason,
+        };
+        let address =
+            access.members.get(&key).ok_or_else(|| failed("the host has no member".to_owned()))?;
+        let units = vec![format!("etcd-{}.service", access.name)];
+        let credentials = credentials
+            .as_ref()
+            .ok_or_else(|| failed("no host signed a client certificate".to_owned()))?;
+        let facts = host.facts(FactsRequest { units, ..FactsRequest::default() }).await?;
+        let mut arguments = facts.units.iter().flat_map(|unit| &unit.arguments);
+        let quota =
+            arguments.find_map(|it| it.strip_prefix("--quota-backend-bytes=")?.parse().ok());
+        let stream = host.forward(&address.to_string()).await?;
+        let status = async { Api::open(stream, address.ip(), credentials).await?.status().await };
+        let status = status.await.map_err(|error| failed(chain(&error)))?;
+        Ok(Space {
+            file: status.db_size.unsigned_abs(),
+            in_use: status.db_size_in_use.unsigned_abs(),
+            quota: quota.unwrap_or(DEFAULT_QUOTA),
+        })
+    });
+    split_answers(answers.await)
 }
 
 /// Returns the directory that holds the keys and certificates of a cluster.

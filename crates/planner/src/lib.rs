@@ -27,6 +27,7 @@ mod step;
 mod tests;
 mod text;
 pub mod trial;
+pub mod undecryptable;
 mod unit_hint;
 pub mod yaml;
 pub mod zones;

@@ -5,6 +5,8 @@
 use formats::supervisor_log::{STOPPED, exit_reason};
 use serde::Deserialize;
 
+use crate::undecryptable::UndecryptableSecret;
+
 /// Maximum number of characters that a message quotes.
 const MAX_QUOTED: usize = 300;
 
@@ -35,7 +37,15 @@ pub struct Run<'a>(Vec<&'a str>);
 ///
 /// The line is shortened and safe to store: one that may hold a secret is replaced by a note.
 pub fn decisive_line(log: &str) -> Option<String> {
-    Run::last(log).decisive_line().as_deref().map(quotable)
+    let run = Run::last(log);
+    let line = run.decisive_line()?;
+    // The errors that follow from such a Secret do not name it.
+    let undecryptable =
+        run.messages().iter().rev().find_map(|it| UndecryptableSecret::named_in(it));
+    match undecryptable {
+        Some(secret) if !run.has_exited() => Some(format!("cannot decrypt the Secret {secret}")),
+        _ => Some(quotable(&line)),
+    }
 }
 
 /// Returns true if a log line mentions a credential, or has a URL with a user name.
@@ -282,5 +292,12 @@ mod tests {
         let long = decisive_line(&format!("panic: \u{1b}{}", "ä".repeat(5000))).unwrap();
         assert_eq!(long.chars().count(), MAX_QUOTED + 1);
         assert!(!long.contains('\u{1b}'));
+    }
+
+    #[test]
+    fn names_secret_that_api_server_cannot_decrypt() {
+        let log = r#"E0104 18:01:02.268897   14688 cacher.go:482] cacher (secrets): unexpected ListAndWatch error: failed to list *core.Secret: unable to transform key "/registry/secrets/shop/db": no matching key was found for the provided Secretbox transformer; reinitializing...
+E0104 18:01:03.132109   14688 transformer.go:164] "failed to decrypt data" err="no matching key was found for the provided Secretbox transformer""#;
+        assert_eq!(decisive_line(log).unwrap(), "cannot decrypt the Secret shop/db");
     }
 }

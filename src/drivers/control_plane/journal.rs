@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use planner::control_plane::{Component, Version};
+use planner::control_plane::{ClusterWork, Component, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::drivers::journal::Journal;
@@ -24,6 +24,9 @@ pub(super) struct HostState {
     /// The highest minor version as which an API server may have written to the data that etcd has now.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) minor: Option<u16>,
+    /// The work that the last apply has postponed, each with its cause.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) postponed: BTreeMap<ClusterWork, String>,
 }
 
 /// A description of the files that were saved for a rollback.

@@ -13,6 +13,7 @@ mod keys;
 mod layout;
 mod observe;
 mod perform;
+mod postponed;
 mod run_config;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,9 +22,11 @@ use clients::kubernetes::Credentials;
 use host::HostError;
 use planner::Next;
 use planner::control_plane::{
-    Component, Data, Facts, FailureCause, Node, Observed, Refusal, Rotation, Step, leave, next,
+    ClusterWork, Component, Data, Facts, FailureCause, InCluster, Node, Observed, Refusal,
+    Rotation, Step, leave, next,
 };
 use planner::health::{Finding, Unusable};
+use planner::host::Certificates;
 use planner::name::Name;
 
 pub(super) use self::access::api_server::{
@@ -47,24 +50,26 @@ pub use self::keys::retired_cas::{RemoveRetiredCas, retired_ca_drift};
 pub use self::layout::HostLayout;
 pub(super) use self::layout::{api_server_unit, ca_files};
 pub use self::observe::HostObservation;
+pub use self::observe::cluster::binding_drift;
 pub use self::observe::discovery::{Discovered, discover};
 use self::observe::encryption;
 use self::observe::readiness::Round;
-pub use self::observe::readiness::binding_drift;
 pub use self::observe::running::with_generation;
 pub(crate) use self::perform::adoption::offer_adoption;
 pub(super) use self::perform::handover::{CONTROLLERS, stop_leaders};
 pub use self::perform::migration::{KUBEADM_BUNDLE, seal_kubeadm_keys};
 pub use self::perform::upgrade::{Usage, usage};
+pub use self::postponed::PostponedWork;
 pub use self::run_config::{RunConfig, profiles};
 use crate::drivers::{seen, split_answers};
-use crate::engine::{Fleet, FleetKey, World, most_severe};
+use crate::engine::{Fleet, FleetKey, Run, World, most_severe};
 
 /// The resource kind in the records on the hosts.
 pub const KIND: &str = "control_plane";
 
 /// The hosts, configuration and observations of one run.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct ControlPlane<'a> {
     fleet: &'a mut Fleet,
     /// The hosts of the etcd cluster.
@@ -85,6 +90,12 @@ pub struct ControlPlane<'a> {
     /// The keys of the nodes that this run has given new settings.
     reconfigured: BTreeSet<FleetKey>,
     failed: BTreeMap<Name, Option<FailureCause>>,
+    /// The work that Kubernetes has refused in this run.
+    postponed: BTreeMap<ClusterWork, PostponedWork>,
+    /// True if this run has found certificates that no client accepts.
+    had_invalid_certificates: bool,
+    /// The limits of the run, for a step that may take long.
+    run: Option<Run>,
 }
 
 impl<'a> ControlPlane<'a> {
@@ -110,7 +121,16 @@ impl<'a> ControlPlane<'a> {
             has_upgrade_snapshot: false,
             reconfigured: BTreeSet::new(),
             failed: BTreeMap::new(),
+            postponed: BTreeMap::new(),
+            had_invalid_certificates: false,
+            run: None,
         }
+    }
+
+    /// Lets the rewrite of the Secrets report its progress to this run, and end when the run is cancelled or short of time.
+    #[must_use]
+    pub fn within(self, run: &Run) -> Self {
+        Self { run: Some(run.clone()), ..self }
     }
 
     /// Returns the latest observation of each host that answered, by fleet key.
@@ -129,6 +149,9 @@ impl<'a> ControlPlane<'a> {
         if self.run_config.own.resumes(markers) {
             self.observe_once().await;
         }
+        let mut nodes = self.observations.values();
+        self.had_invalid_certificates |=
+            nodes.any(|it| it.facts.certificates == Certificates::Invalid);
     }
 
     async fn observe_once(&mut self) {
@@ -188,6 +211,11 @@ impl<'a> ControlPlane<'a> {
             applied_minor: self.run_config.applied_minor,
             has_upgrade_snapshot: self.has_upgrade_snapshot,
             failed: self.failed.clone(),
+            in_cluster: InCluster {
+                postponed: self.postponed.keys().copied().collect(),
+                undecryptable: None,
+                had_invalid_certificates: self.had_invalid_certificates,
+            },
         }
     }
 
@@ -205,10 +233,18 @@ impl World for ControlPlane<'_> {
     async fn observe(&mut self) -> Result<Observed, HostError> {
         self.observe_hosts().await;
         if !self.is_destroy {
+            self.check_elections().await;
             self.probe_components().await?;
             self.check_etcd_data().await;
         }
-        Ok(Observed { cutover: Box::pin(self.check_cutover()).await, ..self.assemble() })
+        let mut observed =
+            Observed { cutover: Box::pin(self.check_cutover()).await, ..self.assemble() };
+        let next = self.next(&observed);
+        self.round.planner_waits = matches!(next, Next::Wait(_));
+        if matches!(next, Next::Act(step) if step.stops_api_server()) {
+            observed.in_cluster.undecryptable = self.find_undecryptable().await;
+        }
+        Ok(observed)
     }
 
     fn next(&self, observed: &Observed) -> Next<Step, Refusal> {
@@ -251,5 +287,8 @@ pub fn drift(
     let mut found: Vec<_> =
         hosts.flat_map(|(layout, observation)| observation.drift(layout, run_config)).collect();
     found.extend(certificates::drift(run_config, layouts, observations));
+    if found.is_empty() {
+        found.extend(postponed::drift(observations));
+    }
     found
 }

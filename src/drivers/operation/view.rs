@@ -107,6 +107,9 @@ impl View {
                 }
             };
             layer.serving.insert(key.clone());
+            if let Service::ApiServer(ReadyServer { undecryptable: Some(secret), .. }) = service {
+                layer.undecryptable = Some(secret.clone());
+            }
             if is_reliable && !self.suspended.contains(key) {
                 layer.reliable.insert(key.clone());
             }

@@ -8,6 +8,7 @@ use planner::etcd::{HealthIssue, Obstacle, Refusal};
 use planner::health::clocks::{Offset, check_for_certificates};
 use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Peer, Problem};
 use planner::node_pool::sysctl::{self, Overridden};
+use planner::undecryptable::UndecryptableSecret;
 use rcgen::{CertificateParams, DnType, KeyPair, date_time_ymd};
 use tfplugin::diagnostics::Diagnostics;
 
@@ -24,6 +25,10 @@ use crate::resources::etcd_cluster::lifecycle::refresh::warning;
 use crate::resources::etcd_cluster::plan::doomed::Doomed;
 
 const OBJECT: &str = "etcd cluster \"prod\"";
+
+pub(super) fn undecryptable() -> UndecryptableSecret {
+    UndecryptableSecret::named_in(r#"unable to transform key "/registry/secrets/shop/db""#).unwrap()
+}
 
 pub(super) fn all() -> Vec<String> {
     let address = [10, 0, 0, 100].into();
@@ -52,6 +57,7 @@ pub(super) fn all() -> Vec<String> {
         ("containerd", Fault::NoRunc),
         ("haproxy", Fault::MissingProgram(s("/usr/sbin/haproxy"))),
         ("kube-apiserver", Fault::LockedOut),
+        ("kube-apiserver", Fault::Undecryptable { secret: undecryptable(), is_ready: true }),
         ("etcd-backup", Fault::UnusableDirectory(DirectoryFault::Unusable { cause: hangs })),
         ("keepalived", Fault::SharedAddress(address)),
         ("keepalived", Fault::ForeignHolder(vec![s("52:54:00:12:34:56")])),

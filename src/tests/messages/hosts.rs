@@ -145,6 +145,7 @@ pub(super) fn uncleaned_host_warnings() -> Vec<String> {
         cutover: None,
         applied_minor: None,
         has_upgrade_snapshot: false,
+        in_cluster: planner::control_plane::InCluster::default(),
         has_admins: None,
         recovery: None,
         failed: BTreeMap::new(),
@@ -266,6 +267,7 @@ pub(super) fn warnings() -> Vec<String> {
     let all = all.chain(health).chain(network::warning(&network)).chain([issuer]);
     listed(
         all.chain(control_plane::tests::postponements())
+            .chain(control_plane::tests::postponed_work())
             .chain(control_plane::tests::renewal_warning(true, false))
             .chain(control_plane::tests::upgrade_diagnostics()),
     )

@@ -75,6 +75,7 @@ fn refusals() -> Vec<Refusal> {
         too_few(Vec::new()),
         Refusal::LastKeys(layer(Role::ControlPlane)),
         Refusal::Corrupt(layer(Role::Etcd)),
+        Refusal::Undecryptable(super::health::undecryptable()),
         Refusal::Unreachable(s("c")),
         Refusal::NoHostAnswers,
         Refusal::ServesUnseen(s("c")),

@@ -219,6 +219,7 @@ pub(super) fn of_control_planes() -> Vec<String> {
         R::KeysLost,
         R::OlderKey { key: "encryption_key", present: 3 },
         R::NoKms,
+        R::Undecryptable(super::health::undecryptable()),
         R::NotEncrypted,
         R::UnreachableAtRecovery(vec![a()]),
         R::NothingInCommon,

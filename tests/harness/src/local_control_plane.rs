@@ -148,13 +148,22 @@ impl ControlPlaneEnv {
 
     /// Returns the value of a key as etcd stores it.
     pub fn raw(&self, key: &str) -> Vec<u8> {
+        self.etcdctl(&["get", key, "--print-value-only"], b"")
+    }
+
+    /// Runs `etcdctl` with this input, and returns its output. It must succeed.
+    #[track_caller]
+    pub fn etcdctl(&self, arguments: &[&str], input: &[u8]) -> Vec<u8> {
         let keys = self.root("etcd").join("etc/etcd-store");
+        let file = self.path("etcdctl-input");
+        fs::write(&file, input).unwrap();
         let output = Command::new(self.path("programs/etcdctl"))
             .arg(format!("--endpoints=https://{}:2379", self.address("etcd")))
             .arg(format!("--cacert={}", keys.join("ca.crt").display()))
             .arg(format!("--cert={}", keys.join("server.crt").display()))
             .arg(format!("--key={}", keys.join("server.key").display()))
-            .args(["get", key, "--print-value-only"])
+            .args(arguments)
+            .stdin(fs::File::open(file).unwrap())
             .output()
             .unwrap();
         assert!(output.status.success(), "{output:?}");

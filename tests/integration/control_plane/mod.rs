@@ -9,6 +9,7 @@ mod credentials;
 mod foreign_snapshot;
 mod last_machine;
 mod lifecycle;
+mod lived_in;
 mod lockouts;
 mod login;
 mod module_inputs;

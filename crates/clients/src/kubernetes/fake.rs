@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
@@ -18,6 +19,12 @@ use crate::tls::backend;
 
 /// The `Date` header of every response.
 const NOW: &str = "Sun, 29 Nov 2026 14:58:02 GMT";
+
+/// The body with which a busy API server rejects a request. Such a response comes after the request has waited in a queue.
+pub const THROTTLED: &str = "Too many requests, please try again later.";
+
+/// The time for which a throttled request waits in its queue: a quarter of the API server's timeout.
+const QUEUE_LIMIT: Duration = Duration::from_secs(15);
 
 /// Returns the TLS configuration of a component with a self-signed certificate.
 pub fn self_signed_identity() -> Option<Arc<ServerConfig>> {
@@ -83,7 +90,12 @@ pub async fn serve_requests(stream: DuplexStream, identity: Arc<ServerConfig>, h
             let Some((status, text)) = handler(&received) else {
                 return Err(io::Error::other("the response is lost"));
             };
+            let is_throttled = text == THROTTLED;
             let mut response = http::Response::new(Body::new(text));
+            if is_throttled {
+                tokio::time::sleep(QUEUE_LIMIT).await;
+                response.headers_mut().insert("retry-after", http::HeaderValue::from_static("1"));
+            }
             *response.status_mut() = http::StatusCode::from_u16(status).unwrap_or_default();
             response.headers_mut().insert("date", http::HeaderValue::from_static(NOW));
             Ok(response)

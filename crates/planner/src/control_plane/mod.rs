@@ -18,6 +18,7 @@
 //! - The facts include the host's journal: whether an API server start was requested, and which version ran before.
 //! - The running settings of an API server count as current whatever its list of etcd members is, and even if it lacks the proxy. The
 //!   settings on disk include the list, and the proxy once that has reached every member.
+//! - `in_cluster.undecryptable` is looked for whenever the next step would [stop an API server](Step::stops_api_server), or add keys.
 //! - `balanced` does not change during a run.
 //! - `recovery` identifies the keys of a recovery bundle that was decrypted and belongs to this control plane.
 //!
@@ -39,7 +40,7 @@
 //! | `InstallRelease` | The binaries are installed next to the existing ones, with verified digests. They are not run. |
 //! | `Prepare` | Users, directories, files and units exist. The settings have passed a dry run. |
 //! | `Begin`, `Join` | The journal records the start, and then the API server is started. The step does not wait for readiness. |
-//! | `BindAdmins` | The administrators' group is bound to `cluster-admin`, and [`KUBELET_CLIENT`] to its role. The step uses a certificate that is valid for a few minutes and exists only in memory. |
+//! | `BindAdmins` | The administrators' group is bound to `cluster-admin`, and [`KUBELET_CLIENT`] to its role. The step uses a certificate that is valid for a few minutes and exists only in memory. If a webhook or a policy refuses a binding, the run remembers the bindings as postponed. |
 //! | `Start` | Stopped components are started with the files on disk. |
 //! | `Restart` | The hanging process is stopped, with SIGKILL if necessary, and started again. |
 //! | `Reconfigure` | The settings have passed a dry run. The old files are kept and recorded for a rollback, unless earlier ones are still kept, or they are newer than the data. Then files and binaries are written and the components are restarted. The step does not wait for readiness. |
@@ -52,19 +53,22 @@
 //! | `StoreBundle` | All hosts have the bundle of the node `from`, or a new bundle that was sealed on the first host. |
 //! | `ForgetBundle` | The hosts have no bundle. |
 //! | `ShareKeyring` | The hosts have the latest keyring. Nothing restarts. |
-//! | `RotateKeys` | The hosts have the keyring that results from the phase. For `Rewrite`, every Secret is written again first. Nothing restarts. |
+//! | `RotateKeys` | The hosts have the keyring that results from the phase. For `Rewrite`, every Secret is written again first; if one is left, the keyring stays as it is and the run remembers the rewrite as postponed. Nothing restarts. |
 //! | `Record` | The record is marked as complete and holds the spec. |
 //! | `Destroy` | Like `Decommission`, on all hosts at once. The keys are renamed to `*.aside-*`, or deleted if `is_purged` is set. |
 
+mod cluster_work;
 mod desired;
 pub(crate) mod files;
 mod observed;
 mod phases;
 mod refusal;
+pub mod rewrite;
 mod steps;
 #[cfg(test)]
 mod tests;
 
+pub use self::cluster_work::ClusterWork;
 pub use self::desired::account_issuers::AccountIssuers;
 pub use self::desired::cidr::{Cidr, CidrError};
 pub use self::desired::documents::audit_policy::{
@@ -107,7 +111,7 @@ pub use self::files::{ConfigFile, EncryptionKey, files};
 pub use self::observed::deployed_files::settings;
 pub use self::observed::encryption_file::EncryptionFile;
 pub use self::observed::{
-    Data, Facts, FailureCause, KeysId, Leader, Leaders, Node, Observed, Part, Settings,
+    Data, Facts, FailureCause, InCluster, KeysId, Leader, Leaders, Node, Observed, Part, Settings,
     StoredBundle, UnmanagedEncryption,
 };
 pub use self::phases::destroy::leave;

@@ -5,6 +5,7 @@ use std::fmt;
 use formats::service::AGENT_STATE;
 
 use super::clocks::Offset;
+use crate::control_plane::ClusterWork;
 
 /// A piece of advice. Its `Display` states the problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +28,8 @@ pub enum Advisory {
     DirectService,
     /// The control plane has no `recovery_recipients`.
     NoRecoveryBundle,
+    /// The last apply of the control plane has left this work, for this cause. A plan shows it as drift.
+    PostponedWork(ClusterWork, String),
 }
 
 impl Advisory {
@@ -43,9 +46,11 @@ impl Advisory {
             Self::FullDisk(host) => Some(format!("The disk of {host} is full")),
             Self::ReadOnlyDisk(host) => Some(format!("The disk of {host} is read-only")),
             Self::Suspended(host) => Some(format!("The host {host} is suspended")),
-            Self::NoBackup | Self::SingleCopy | Self::DirectService | Self::NoRecoveryBundle => {
-                None
-            }
+            Self::NoBackup
+            | Self::SingleCopy
+            | Self::DirectService
+            | Self::NoRecoveryBundle
+            | Self::PostponedWork(..) => None,
         }
     }
 
@@ -76,6 +81,7 @@ impl Advisory {
             Self::DirectService => {
                 "If a host dies, their watches wait 45 s. Set `service_through_load_balancer = true` in the module, or `service_endpoints`."
             }
+            Self::PostponedWork(work, _) => work.advice(),
             Self::NoRecoveryBundle => {
                 "If all nodes are lost, so are the CAs and the key of the Secrets. Set `recovery_recipients`, and keep a copy of `recovery_bundle`."
             }
@@ -101,6 +107,9 @@ impl fmt::Display for Advisory {
             Self::SingleCopy => f.write_str("each snapshot is on the disk of only one host"),
             Self::DirectService => {
                 f.write_str("pods reach the API servers without the load balancers")
+            }
+            Self::PostponedWork(work, cause) => {
+                write!(f, "{work}. {}", cause.trim_end_matches('.'))
             }
             Self::NoRecoveryBundle => f.write_str("the keys have no recovery bundle"),
         }

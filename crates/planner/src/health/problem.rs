@@ -11,6 +11,7 @@ use crate::log::{Run, decisive_line};
 use crate::name::List;
 use crate::node_pool::sysctl::Overridden;
 use crate::operation::mark::Purpose;
+use crate::undecryptable::UndecryptableSecret;
 
 /// An API server creates the certificate of its loopback client when it starts, and never renews it
 /// (`server/options/serving_with_loopback.go` in `k8s.io/apiserver`).
@@ -92,6 +93,13 @@ pub enum Fault {
     MissingProgram(String),
     /// The API server refuses the administrators.
     LockedOut,
+    /// The API server cannot decrypt a Secret.
+    Undecryptable {
+        /// The first such Secret that it has met.
+        secret: UndecryptableSecret,
+        /// True if the API server is ready, which it stays until its next restart.
+        is_ready: bool,
+    },
     /// The backup cannot use its snapshot directory.
     UnusableDirectory(DirectoryFault),
     /// Another node holds this virtual IP too.
@@ -192,6 +200,7 @@ impl Fault {
             Self::Disabled
                 | Self::MissingProgram(_)
                 | Self::LockedOut
+                | Self::Undecryptable { is_ready: true, .. }
                 | Self::QuotaNearlyFull(_)
                 | Self::DiskNearlyFull { .. }
                 | Self::LoopbackExpires(_)
@@ -231,6 +240,9 @@ impl Fault {
             Self::NoRunc => "cannot start containers without runc",
             Self::MissingProgram(_) => "could not start again",
             Self::LockedOut => "refuses the administrators",
+            Self::Undecryptable { secret, .. } => {
+                return format!("cannot decrypt the Secret {secret}");
+            }
             Self::UnusableDirectory(_) => "cannot use its snapshot directory",
             Self::SharedAddress(_) => "holds the virtual IP together with another node",
             Self::ForeignHolder(_) => "competes with an unknown machine for the virtual IP",
@@ -309,6 +321,10 @@ impl Fault {
             Self::LockedOut => {
                 "a role binding or the ClusterRole cluster-admin is missing".to_owned()
             }
+            Self::Undecryptable { is_ready: true, .. } => {
+                "after a restart, it would not become ready".to_owned()
+            }
+            Self::Undecryptable { is_ready: false, .. } => "it is not ready".to_owned(),
             Self::UnusableDirectory(fault) => fault.to_string(),
             Self::RestartPending(path) => format!("{path} was replaced"),
             Self::LacksProxy { .. } => {

@@ -42,6 +42,7 @@ impl Fault {
                 "Run `terraform apply`, which installs the package again. Until then, do not restart the service or its host.".to_owned()
             }
             Self::LockedOut => "Run `terraform apply`, which restores their rights without a restart.".to_owned(),
+            Self::Undecryptable { secret, .. } => format!("{}. Until then, restart no API server that is ready.", secret.advice()),
             Self::UnusableDirectory(fault) => format!("{}. Until then, only the other hosts take snapshots.", fault.advice()),
             Self::SharedAddress(_) => {
                 "The nodes do not receive each other's VRRP advertisements. Allow VRRP (IP protocol 112) between their addresses; all but one then release the virtual IP.".to_owned()

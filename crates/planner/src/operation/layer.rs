@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::Refusal;
 use crate::etcd::quorum;
+use crate::undecryptable::UndecryptableSecret;
 
 /// The kind of a layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,6 +57,8 @@ pub struct Layer {
     pub active: Option<String>,
     /// True if etcd has found that its members have different data.
     pub is_corrupt: bool,
+    /// A Secret that a ready API server cannot decrypt.
+    pub undecryptable: Option<UndecryptableSecret>,
 }
 
 impl Layer {
@@ -70,6 +73,7 @@ impl Layer {
             reliable: BTreeSet::new(),
             active: None,
             is_corrupt: false,
+            undecryptable: None,
         }
     }
 
@@ -81,7 +85,7 @@ impl Layer {
     /// Checks that the layer can do without `hosts`. Hosts of other layers are ignored.
     ///
     /// # Errors
-    /// Too few reliable hosts would remain, or etcd's data is in doubt.
+    /// Too few reliable hosts would remain, etcd's data is in doubt, or an API server would not become ready again.
     pub fn check(&self, hosts: &BTreeSet<String>, absence: Absence) -> Result<(), Refusal> {
         let leaving = hosts & &self.hosts;
         if leaving.is_empty() {
@@ -90,6 +94,11 @@ impl Layer {
         // Destroying the machine of a corrupt member is a repair. Its alarm makes that member unreliable.
         if self.is_corrupt && absence != Absence::Final {
             return Err(Refusal::Corrupt(self.name.clone()));
+        }
+        if let Some(secret) = &self.undecryptable
+            && !self.serving.is_disjoint(&leaving)
+        {
+            return Err(Refusal::Undecryptable(secret.clone()));
         }
         let remaining = self.reliable.difference(&leaving).count();
         let needed = self.needed(&leaving, absence);
@@ -191,6 +200,15 @@ pub(super) mod tests {
                 "{role:?} on {all}, working {working}, leaving {leaving}"
             );
         }
+    }
+
+    #[test]
+    fn keeps_ready_api_servers_while_secret_is_undecryptable() {
+        let error = r#"unable to transform key "/registry/secrets/shop/db""#;
+        let undecryptable = UndecryptableSecret::named_in(error);
+        let layer = Layer { undecryptable, ..layer(Role::ControlPlane, "abcd", "abc") };
+        assert!(matches!(layer.check(&names("a"), Absence::Brief), Err(Refusal::Undecryptable(_))));
+        assert_eq!(layer.check(&names("d"), Absence::Brief), Ok(()));
     }
 
     #[test]

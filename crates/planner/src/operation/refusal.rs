@@ -5,6 +5,7 @@ use formats::defragmentation::Shortage;
 use super::LayerName;
 use crate::Next;
 use crate::name::List;
+use crate::undecryptable::UndecryptableSecret;
 
 /// A refusal. Each message ends with the next action.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,6 +32,9 @@ pub enum Refusal {
     /// etcd has the alarm CORRUPT.
     #[error("{0} has the alarm CORRUPT. Run `terraform apply` first, which repairs the members")]
     Corrupt(LayerName),
+    /// An API server that starts would not become ready.
+    #[error("{}", .0.refusal())]
+    Undecryptable(UndecryptableSecret),
     /// A host on which the operation has to work does not answer.
     #[error("{0} does not answer. Restore the connection, or leave that host out")]
     Unreachable(String),

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use host::messages::service_request::Action;
 use host::messages::{FactsRequest, Unit};
 use host::{Host, HostError, Locked};
-use planner::control_plane::{CaKind, Component, EtcdEndpoint, Route, etcd_servers};
+use planner::control_plane::{CaKind, Component, EtcdEndpoint, Refusal, Route, etcd_servers};
 use planner::name::ClusterName;
 
 use super::PROVIDER;
@@ -19,7 +19,10 @@ use crate::drivers::control_plane::KIND;
 use crate::drivers::control_plane::journal::HostState;
 use crate::drivers::control_plane::layout::{UNITS, api_server_unit, ca, dir};
 use crate::drivers::control_plane::observe::applied::Links;
-use crate::drivers::control_plane::observe::readiness::{Server, becomes_ready, is_ready};
+use crate::drivers::control_plane::observe::cluster::undecryptable_secret;
+use crate::drivers::control_plane::observe::readiness::{
+    Server, becomes_ready, is_ready, open_if_ready,
+};
 use crate::drivers::control_plane::observe::running::minor_in_unit;
 use crate::drivers::control_plane::perform::etcd_proxy;
 use crate::drivers::control_plane::perform::handover::move_leaders;
@@ -88,6 +91,16 @@ pub(crate) async fn restart_api_server(host: &Locked, name: &str) -> Result<(), 
         return Err(failed("the unit is missing or was edited"));
     };
     let credentials = credentials(host, &found.name).await?;
+    if let Some(api) = open_if_ready(host, server, &credentials).await
+        && let Some(secret) = undecryptable_secret(&api).await
+    {
+        let reason = Refusal::Undecryptable(secret).to_string();
+        return Err(HostError::Failed {
+            host: host.name().clone(),
+            call: format!("restart {unit}"),
+            reason,
+        });
+    }
     // The journal does not say which settings an unfinished apply has left on disk, so the next apply has to restart the process.
     edit_journal(host, name, |it| {
         if it.previous.is_some() {
@@ -207,18 +220,25 @@ fn claim(name: &str) -> Claim {
     Claim { kind: KIND.to_owned(), name: name.to_owned(), id: None, given: None }
 }
 
+/// Reads the journal of a node of the control plane `name`. Returns `None` if it is unreadable.
+pub(in crate::drivers::control_plane) async fn read_journal(
+    host: &Host,
+    name: &str,
+) -> Result<Option<HostState>, HostError> {
+    let claim = claim(name);
+    Ok(HostState::of(&host.records(&[&HostState::name(&claim)]).await?, &claim))
+}
+
 /// Applies `edit` to the node's journal. An unreadable journal is left for the control plane to report.
 async fn edit_journal(
     host: &Locked,
     name: &str,
     edit: impl FnOnce(&mut HostState),
 ) -> Result<(), HostError> {
-    let claim = claim(name);
-    let records = host.records(&[&HostState::name(&claim)]).await?;
-    let Some(before) = HostState::of(&records, &claim) else { return Ok(()) };
+    let Some(before) = read_journal(host, name).await? else { return Ok(()) };
     let mut journal = before.clone();
     edit(&mut journal);
-    if journal == before { Ok(()) } else { journal.put(host, &claim).await }
+    if journal == before { Ok(()) } else { journal.put(host, &claim(name)).await }
 }
 
 /// Issues client credentials with the node's own copy of the CA.

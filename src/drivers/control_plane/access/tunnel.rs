@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use crate::drivers::control_plane::checks::probe::ready_server;
+use crate::drivers::control_plane::checks::probe::open_ready_server;
 use crate::engine::{Fleet, causes, poll};
 
 /// The time for which a new connection waits for a ready API server.
@@ -87,8 +87,8 @@ impl Servers {
 }
 
 async fn forward(host: Host, name: &ClusterName) -> Result<impl host::Stream + use<>, HostError> {
-    match ready_server(&host, name).await? {
-        Some(server) => host.forward(&server.address.to_string()).await,
+    match open_ready_server(&host, name).await? {
+        Some((address, _)) => host.forward(&address.to_string()).await,
         None => Err(HostError::Unreachable {
             host: host.name().clone(),
             source: "its API server is not ready".into(),

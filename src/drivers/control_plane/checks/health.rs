@@ -7,17 +7,20 @@ use std::time::Duration;
 use clients::kubernetes::{Api, Binding, Credentials};
 use host::messages::FactsRequest;
 use host::{Host, HostError};
-use planner::control_plane::{CaKind, Component, Route};
+use planner::control_plane::{CaKind, ClusterWork, Component, Route};
 use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Problem};
 use planner::host::{Metrics, Placement};
 use planner::name::ClusterName;
+use planner::undecryptable::UndecryptableSecret;
 use serde::Deserialize;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::drivers::ca_rotation::read_text;
 use crate::drivers::control_plane::KIND;
+use crate::drivers::control_plane::access::api_server::read_journal;
 use crate::drivers::control_plane::access::{ADMINISTRATORS, Access, credentials};
 use crate::drivers::control_plane::layout::{ETCD_CREDENTIALS, UNITS, ca, dir};
+use crate::drivers::control_plane::observe::cluster::undecryptable_secret;
 use crate::drivers::control_plane::perform::etcd_proxy::{self, proxy_unit};
 use crate::drivers::health::{
     Checked, Links, Services, check_hosts, expiries, locate, without_credentials,
@@ -64,6 +67,8 @@ struct Node {
     serves: bool,
     has_recipients: bool,
     has_service_endpoints: bool,
+    /// The work that the last apply has postponed, each with its cause.
+    postponed: BTreeMap<ClusterWork, String>,
 }
 
 /// The answer of a ready API server to an administrator.
@@ -120,6 +125,10 @@ pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health
     if 1 < nodes().count() && !nodes().any(|(_, node)| node.has_service_endpoints) {
         health.advisories.push(Advisory::DirectService);
     }
+    let postponed: BTreeMap<_, _> = nodes().flat_map(|(_, it)| it.postponed.clone()).collect();
+    health
+        .advisories
+        .extend(postponed.into_iter().map(|(work, cause)| Advisory::PostponedWork(work, cause)));
     locate(&mut health, &access.nodes);
     for (key, node) in nodes() {
         health.topology.working.extend(node.serves.then(|| key.to_string()));
@@ -170,14 +179,16 @@ impl NodeCheck<'_> {
         let members = self.applied.etcd.members();
         let files = ETCD_CREDENTIALS.map(|it| format!("{}/pki/{it}", dir(self.name)));
         let controller = |it| async move { self.probe_controller(it).await };
-        let (server, manager, scheduler, renewal, proxy, etcd, expiries) = tokio::join!(
+        let (server, manager, scheduler, renewal, proxy, etcd, expiries, journal, undecryptable) = tokio::join!(
             services.check(&units[0], async || self.probe_server(address, credentials).await),
             services.check(&units[1], || controller(Component::ControllerManager)),
             services.check(&units[2], || controller(Component::Scheduler)),
             services.check_if_installed(&units[3]),
             self.check_proxy(&services, &units[4], route),
             Links::dial_with_silent(self.host, &members, files, &self.silent),
-            self.expiries()
+            self.expiries(),
+            read_journal(self.host, self.name.as_str()),
+            self.find_undecryptable(address, credentials)
         );
 
         let (Checked { answer, mut problems }, renewal) = (server?, renewal?);
@@ -194,6 +205,11 @@ impl NodeCheck<'_> {
                 it.fault = isolation.clone();
             }
             problems.extend(renewal.answer.map(|()| problem(&units[3], isolation)));
+        }
+        if let Some(secret) = undecryptable {
+            problems.retain(|it| !matches!(it.fault, Fault::NotReady(_)));
+            let is_ready = answer.is_some();
+            problems.push(problem(&units[0], Fault::Undecryptable { secret, is_ready }));
         }
         if answer == Some(Administrators::LockedOut) {
             problems.push(problem(&units[0], Fault::LockedOut));
@@ -218,6 +234,7 @@ impl NodeCheck<'_> {
             serves: answer.is_some(),
             has_recipients,
             has_service_endpoints: self.applied.service_endpoints.is_some(),
+            postponed: journal?.unwrap_or_default().postponed,
         })
     }
 
@@ -261,6 +278,15 @@ impl NodeCheck<'_> {
             }),
             Some(checks) => Err(Fault::NotReady(checks)),
         }
+    }
+
+    async fn find_undecryptable(
+        &self,
+        address: SocketAddr,
+        credentials: Option<&Credentials>,
+    ) -> Option<UndecryptableSecret> {
+        let stream = self.host.forward(&address.to_string()).await.ok()?;
+        undecryptable_secret(&Api::open(stream, address.ip(), credentials?).await.ok()?).await
     }
 
     async fn probe_controller(&self, component: Component) -> Result<(), Fault> {

@@ -5,14 +5,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clients::kubernetes::Api;
 use host::messages::FactsRequest;
 use host::{Host, HostError, Hosts, Target};
 use planner::name::ClusterName;
+use planner::undecryptable::UndecryptableSecret;
 use tokio::time::timeout;
 
 use crate::drivers::control_plane::access::api_server::credentials;
 use crate::drivers::control_plane::layout::api_server_unit;
-use crate::drivers::control_plane::observe::readiness::{Server, holders};
+use crate::drivers::control_plane::observe::cluster::{holders, undecryptable_secret};
+use crate::drivers::control_plane::observe::readiness::{Server, open_if_ready};
 use crate::drivers::control_plane::{Access, KIND, Session, discover};
 use crate::drivers::{recorded, seen};
 use crate::engine::{Fleet, FleetKey};
@@ -21,11 +24,12 @@ use crate::engine::{Fleet, FleetKey};
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// An API server that is ready.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ReadyServer {
     pub(crate) address: SocketAddr,
     /// True if the controller managers and the schedulers each have a leader.
     pub(crate) has_leaders: bool,
+    pub(crate) undecryptable: Option<UndecryptableSecret>,
 }
 
 /// Returns the units of a node in the order in which they are stopped. The renewal of certificates keeps running.
@@ -34,22 +38,27 @@ pub(crate) fn units(name: &ClusterName) -> Vec<String> {
     vec![scheduler, manager, server, proxy]
 }
 
+/// Connects to the API server on a host. Returns its address and the connection, or `None` unless it is ready.
+pub(crate) async fn open_ready_server(
+    host: &Host,
+    name: &ClusterName,
+) -> Result<Option<(SocketAddr, Api)>, HostError> {
+    let Some(server) = running_server(host, name).await? else { return Ok(None) };
+    let credentials = credentials(host, name).await?;
+    let api = Box::pin(timeout(ANSWER_LIMIT, open_if_ready(host, server, &credentials))).await;
+    Ok(api.ok().flatten().map(|api| (server.at, api)))
+}
+
 /// Asks the API server on a host. Returns `None` unless it is ready.
 pub(crate) async fn ready_server(
     host: &Host,
     name: &ClusterName,
 ) -> Result<Option<ReadyServer>, HostError> {
-    let Some(server) = running_server(host, name).await? else { return Ok(None) };
-    let credentials = credentials(host, name).await?;
-    let ask = async {
-        let api = server.open(host, &credentials).await?.ok()?;
-        if !api.is_ready().await.ok()? {
-            return None;
-        }
-        let has_leaders = holders(&api).await.is_some_and(|all| all.iter().all(Option::is_some));
-        Some(ReadyServer { address: server.at, has_leaders })
-    };
-    Ok(Box::pin(timeout(ANSWER_LIMIT, ask)).await.ok().flatten())
+    let Some((address, api)) = open_ready_server(host, name).await? else { return Ok(None) };
+    let (holders, undecryptable) =
+        tokio::join!(timeout(ANSWER_LIMIT, holders(&api)), undecryptable_secret(&api));
+    let has_leaders = holders.ok().flatten().is_some_and(|all| all.iter().all(Option::is_some));
+    Ok(Some(ReadyServer { address, has_leaders, undecryptable }))
 }
 
 async fn running_server(host: &Host, name: &ClusterName) -> Result<Option<Server>, HostError> {

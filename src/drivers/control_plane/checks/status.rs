@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::drivers::control_plane::access::{ADMINISTRATORS, Access, issue};
 use crate::drivers::control_plane::layout::dir;
 use crate::drivers::control_plane::observe::LEAVES;
-use crate::drivers::control_plane::observe::readiness::holders;
+use crate::drivers::control_plane::observe::cluster::holders;
 use crate::drivers::health::first_expiry;
 use crate::engine::{Fleet, FleetKey, chain, unusable};
 

@@ -10,6 +10,7 @@ mod objects;
 mod process;
 mod programs;
 mod proxy;
+mod tenants;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -171,6 +172,9 @@ impl member::Player for Member {
         match question {
             member::Question::Count => {
                 Ok(member::Answer::Count(machines.programs().data.is_some().into()))
+            }
+            member::Question::Status => {
+                Ok(member::Answer::Status(machines.programs().tenants.etcd_status()))
             }
             other => Err(Status::unimplemented(format!("{other:?}"))),
         }

@@ -13,6 +13,7 @@ use super::ETCD;
 use super::leases::Lease;
 use super::process::Process;
 use super::proxy::Proxy;
+use super::tenants::Tenants;
 use crate::drivers::fake::machines::Hosts;
 
 /// The time from the start of an API server until it is ready. Longer than one observation waits.
@@ -47,6 +48,7 @@ pub(crate) struct Programs {
     pub(crate) expired_leases: usize,
     /// Makes servers ready and leases expire immediately, which saves most observations of an apply.
     pub(crate) skips_delays: bool,
+    pub(crate) tenants: Tenants,
     leases: [Lease; 2],
     /// True if both leases have been held at some time since the first API server became ready.
     was_led: bool,
@@ -208,7 +210,7 @@ impl Programs {
         {
             let is_able = |at: &String| {
                 let is_there = !hosts.get(at).is_none_or(FakeHost::is_unreachable);
-                is_there && self.is_ready(at, now)
+                is_there && self.is_ready(at, now) && !self.tenants.refuses_leases
             };
             let able: Vec<_> = self
                 .running
@@ -282,11 +284,11 @@ impl Programs {
         if component != Component::ApiServer || path == "/readyz" {
             return health;
         }
+        if let Some(answer) = self.tenants.answer(request) {
+            return answer;
+        }
         if path == "/api/v1/secrets" {
-            return (
-                200,
-                r#"{"metadata":{},"items":[{"metadata":{"namespace":"a","name":"b"}}]}"#.to_owned(),
-            );
+            return (200, self.tenants.secret_list());
         }
         if path == "/api/v1/namespaces/a/secrets/b" {
             if !self.rewrite_secrets(at) {

@@ -6,6 +6,7 @@ pub(super) mod certificates;
 pub(super) mod etcd_ca;
 pub(super) mod recovery;
 pub(super) mod retired_cas;
+mod rewrite;
 pub(super) mod rotation;
 pub(super) mod sealed_bundle;
 

@@ -1,7 +1,7 @@
 //! Removal of retired CAs from the ConfigMap by which aggregated API servers authenticate their clients.
 //!
 //! API servers add their CAs to that ConfigMap, and remove only expired ones. So it keeps a CA after the end of a rotation, and a
-//! restore brings back the CAs of its snapshot. Nothing is recorded about this work: each refresh and each apply reads the ConfigMap.
+//! restore brings back the CAs of its snapshot. Each refresh and each apply reads the ConfigMap.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use clients::kubernetes::{CallError, Request};
 use host::{HostError, HostName};
-use planner::control_plane::{CaKind, Component, Desired};
+use planner::control_plane::{CaKind, ClusterWork, Component, Desired};
 use planner::health::{About, Finding};
 use planner::kubernetes;
 use planner::pki::Certificate;
@@ -20,15 +20,17 @@ use tokio::time::timeout;
 
 use crate::drivers::control_plane::access::{Access, credentials};
 use crate::drivers::control_plane::observe::readiness::Server;
-use crate::drivers::control_plane::{ControlPlane, HostLayout, HostObservation, RunConfig};
+use crate::drivers::control_plane::{
+    ControlPlane, HostLayout, HostObservation, PostponedWork, RunConfig,
+};
 use crate::engine::{Fleet, FleetKey, Run, Stopped, World, causes, chain, converge};
 
 const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
 /// The keys of the ConfigMap that hold CAs.
 const KEYS: [(&str, CaKind); 2] =
     [("client-ca-file", CaKind::Cluster), ("requestheader-client-ca-file", CaKind::FrontProxy)];
-/// The timeout of one request to one API server.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for which a refresh waits for the ConfigMap.
+const REFRESH_LIMIT: Duration = Duration::from_secs(5);
 
 /// The finding for a ConfigMap with a retired CA.
 const RETIRED: &str = "the ConfigMap kube-system/extension-apiserver-authentication has a retired CA, whose clients aggregated API servers accept";
@@ -67,6 +69,8 @@ struct ConfigMap<'a> {
     trusted: Trusted,
     /// The patch that the last observation found necessary.
     patch: Option<Value>,
+    /// The message with which Kubernetes has refused a request.
+    refusal: Option<String>,
 }
 
 impl<'a> ConfigMap<'a> {
@@ -98,12 +102,21 @@ impl<'a> ConfigMap<'a> {
         };
         let nodes = nodes().filter_map(server).collect();
         let access = Access { name: desired.name.clone(), ca: latest.ca()?, nodes };
-        Some(Self { fleet, called: &run_config.called, desired, access, trusted, patch: None })
+        Some(Self {
+            fleet,
+            called: &run_config.called,
+            desired,
+            access,
+            trusted,
+            patch: None,
+            refusal: None,
+        })
     }
 
-    /// Sends a request to the first API server that answers. Returns `None` if the ConfigMap does not exist.
+    /// Sends a request to the first API server that answers. Returns `None` if the ConfigMap does not exist, or if Kubernetes refuses the
+    /// request.
     async fn request(
-        &self,
+        &mut self,
         request: Request<'_>,
     ) -> Result<Option<kubernetes::ConfigMap>, HostError> {
         let unreachable = |host: &HostName, why: &str| HostError::Unreachable {
@@ -124,12 +137,23 @@ impl<'a> ConfigMap<'a> {
                 let api = server.open(&host, credentials).await?;
                 Some(async { api?.request_as::<kubernetes::ConfigMap>(request, PATH).await }.await)
             };
-            let answer: Option<Result<_, CallError>> = timeout(TIMEOUT, send).await.ok().flatten();
-            answer
+            let answer: Option<Result<_, CallError>> = send.await;
+            match answer
                 .ok_or_else(|| unreachable(host.name(), "its API server does not answer"))?
-                .map_err(|it| unconfirmed(host.name(), "its API server", chain(&it)))
+            {
+                Err(error) if error.refusal().is_none() => {
+                    Err(unconfirmed(host.name(), "its API server", chain(&error)))
+                }
+                answer => Ok(answer),
+            }
         });
-        answer.await.map_err(|errors| unconfirmed(self.called, "any API server", causes(&errors)))
+        let answer = answer
+            .await
+            .map_err(|errors| unconfirmed(self.called, "any API server", causes(&errors)))?;
+        Ok(answer.unwrap_or_else(|error| {
+            self.refusal = error.refusal().map(str::to_owned);
+            None
+        }))
     }
 }
 
@@ -148,12 +172,15 @@ fn patch(config_map: &kubernetes::ConfigMap, trusted: &Trusted) -> Option<Value>
 }
 
 impl World for ConfigMap<'_> {
-    /// True if the ConfigMap has a retired CA.
+    /// True if the ConfigMap has a retired CA, and Kubernetes has refused no request.
     type Observed = bool;
     type Step = RemoveRetiredCas;
     type Refusal = Infallible;
 
     async fn observe(&mut self) -> Result<bool, HostError> {
+        if self.refusal.is_some() {
+            return Ok(false);
+        }
         let found = self.request(Request::Get).await?;
         self.patch = found.and_then(|it| patch(&it, &self.trusted));
         Ok(self.patch.is_some())
@@ -164,19 +191,24 @@ impl World for ConfigMap<'_> {
     }
 
     async fn perform(&mut self, _: &RemoveRetiredCas) -> Result<(), HostError> {
-        let Some(patch) = &self.patch else { return Ok(()) };
-        self.request(Request::Patch(patch)).await.map(drop)
+        let Some(patch) = self.patch.take() else { return Ok(()) };
+        self.request(Request::Patch(&patch)).await.map(drop)
     }
 }
 
 impl ControlPlane<'_> {
-    /// Removes retired CAs from the ConfigMap, and returns the reason if that fails.
+    /// Removes retired CAs from the ConfigMap, and returns the reason if that fails. If Kubernetes refuses, the work is postponed.
     ///
     /// Call it after all API servers have restarted without the CA: an API server that still trusts a CA adds it again.
-    pub async fn remove_retired_cas(&self, run: &Run) -> Option<Stopped> {
+    pub async fn remove_retired_cas(&mut self, run: &Run) -> Option<Stopped> {
         let mut config_map =
             ConfigMap::new(self.fleet, &self.run_config, &self.layouts, &self.observations)?;
-        converge(&mut config_map, run).await.stopped
+        let stopped = converge(&mut config_map, run).await.stopped;
+        if let Some(message) = config_map.refusal {
+            let cause = format!("Kubernetes refused to remove it: {message}");
+            self.postpone(PostponedWork::new(ClusterWork::RetiredCas, cause));
+        }
+        stopped
     }
 }
 
@@ -188,7 +220,11 @@ pub async fn retired_ca_drift(
     observations: &BTreeMap<FleetKey, HostObservation>,
 ) -> Option<Finding> {
     let mut config_map = ConfigMap::new(fleet, run_config, layouts, observations)?;
-    config_map.observe().await.ok()?.then(|| Finding::new(RETIRED).about(About::RetiredCa))
+    timeout(REFRESH_LIMIT, config_map.observe())
+        .await
+        .ok()?
+        .ok()?
+        .then(|| Finding::new(RETIRED).about(About::RetiredCa))
 }
 
 #[cfg(test)]

@@ -1,25 +1,17 @@
 //! The keyring on the nodes, and the phases of a key rotation.
 
-use clients::kubernetes::{Api, CallError};
-use futures_util::future::try_join_all;
 use host::{File, HostError, Locked};
-use planner::control_plane::{AccountKey, Component, Facts, Keyring, Phase};
+use planner::control_plane::{AccountKey, ClusterWork, Facts, Keyring, Phase};
 use planner::name::Name;
 use rcgen::KeyPair;
 use serde::{Deserialize, Serialize};
 
 use super::{derive_public_key, generate_encryption_key};
-use crate::drivers::control_plane::observe::readiness::Server;
-use crate::drivers::control_plane::{ControlPlane, HostLayout};
+use crate::drivers::control_plane::{ControlPlane, HostLayout, PostponedWork};
 use crate::engine::most_severe;
 
 /// The name of the keyring file, in the `pki` directory and in a recovery bundle. Only the agent reads it.
 pub(crate) const KEYRING: &str = "keyring.json";
-
-/// The number of Secrets that are rewritten concurrently.
-const BATCH: usize = 20;
-/// The maximum number of consecutive connections that may break without any progress.
-const MAX_FAILURES: usize = 10;
 
 /// The keyring file, tagged with its format version.
 #[derive(Serialize, Deserialize)]
@@ -102,7 +94,16 @@ impl ControlPlane<'_> {
         }
         keyring.delete_retired_keys();
         if let (Phase::Rewrite, Some(host)) = (phase, hosts.first()) {
-            self.rewrite_secrets(host).await?;
+            let left = Box::pin(self.rewrite_secrets(host)).await?;
+            if !left.is_empty() {
+                let work = ClusterWork::Rewrite;
+                self.postpone(PostponedWork {
+                    work,
+                    summary: left.summary(),
+                    details: left.lines(),
+                });
+                return Ok(());
+            }
             self.has_rewritten = true;
         }
         self.put_keyring(hosts, &keyring).await?;
@@ -113,52 +114,6 @@ impl ControlPlane<'_> {
         }
         Ok(())
     }
-
-    async fn rewrite_secrets(&mut self, through: &Name) -> Result<(), HostError> {
-        let (layout, desired) = (&self.layouts[through.as_str()], &self.run_config.desired);
-        let server = Server::new(desired, layout.socket(desired, Component::ApiServer));
-        let failed = |reason| HostError::Failed {
-            host: layout.host.clone(),
-            call: "re-encrypt the Secrets".to_owned(),
-            reason,
-        };
-        let away = || failed("its API server does not answer".to_owned());
-        let credentials = self.credentials.as_ref().ok_or_else(away)?;
-        let done = self.fleet.one(through.as_str(), async |_, host| {
-            let (mut left, mut failures) = (None, 0);
-            loop {
-                let before = left.as_ref().map(Vec::len);
-                let api = server.open(&host, credentials).await.ok_or_else(away)?;
-                let result = async { rewrite_rest(&api?, &mut left).await }.await;
-                failures = if left.as_ref().map(Vec::len) == before { failures + 1 } else { 0 };
-                // `--goaway-chance` ends a connection after about a thousand requests.
-                if !matches!(result, Err(CallError::Broken(..))) || failures == MAX_FAILURES {
-                    return result.map_err(|it| failed(it.to_string()));
-                }
-            }
-        });
-        done.await?.ok_or_else(away)
-    }
-}
-
-/// Rewrites the Secrets in `left`, and removes each finished batch from it. Lists all Secrets first if `left` is `None`.
-async fn rewrite_rest(
-    api: &Api,
-    left: &mut Option<Vec<(String, String)>>,
-) -> Result<(), CallError> {
-    let left = match left {
-        Some(left) => left,
-        None => left.insert(api.secrets().await?),
-    };
-    while !left.is_empty() {
-        let rest = left.len().saturating_sub(BATCH);
-        try_join_all(left[rest..].iter().map(|it| api.rewrite_secret(&it.0, &it.1))).await?;
-        left.truncate(rest);
-        if rest % (50 * BATCH) < BATCH {
-            tracing::info!("{rest} Secrets remain to be re-encrypted");
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

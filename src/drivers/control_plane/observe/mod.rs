@@ -2,6 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "judges certificates by the clock")]
 
 pub(super) mod applied;
+pub(super) mod cluster;
 pub(super) mod discovery;
 pub(super) mod encryption;
 pub(super) mod host_facts;
@@ -328,6 +329,9 @@ fn assemble(
             && run_config.desired.needs_key(Component::ApiServer)
             && encryption.as_ref().is_ok_and(EncryptionFile::stores_plaintext),
         had_other_etcd: super::perform::etcd_requests::had_other_etcd(&recorded, run_config),
+        lacks_keys: encryption
+            .as_ref()
+            .is_ok_and(|it| keyring.decrypts_more_than(it, &run_config.desired)),
         minors: raw.minors(),
         etcd_servers: raw.other_etcd_servers(),
         proxy: proxy.state,

@@ -5,25 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use clients::kubernetes::{Api, Binding, CallError, Credentials, holder_host};
+use clients::kubernetes::{Api, CallError, Credentials, holder_host};
 use host::{Host, HostError};
-use planner::control_plane::{
-    CaKind, Cidr, Component, Desired, Facts, KUBELET_CLIENT, Leader, Leaders,
-};
-use planner::health::{About, Finding};
+use planner::control_plane::{CaKind, Cidr, Component, Desired, Facts, Leader, Leaders};
 use planner::host::Unit;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::cluster::Reported;
 use super::running::{flag, socket};
-use crate::drivers::control_plane::access::{ADMINISTRATORS, Access, PROVIDER, credentials};
+use crate::drivers::control_plane::access::PROVIDER;
 use crate::drivers::control_plane::{ControlPlane, HostLayout, HostObservation};
 use crate::drivers::signing::ClientKey;
-use crate::engine::{Fleet, FleetKey, poll_until};
+use crate::engine::{FleetKey, poll_until};
 
 /// The time after which an unready component counts as stuck. An API server needs 3 s, or more if all start at once on few CPUs.
 const STUCK_AFTER: Duration = Duration::from_mins(1);
 /// The maximum time that one observation waits for a component. A component that has not answered by then counts as not ready.
-const OBSERVATION_LIMIT: Duration = Duration::from_secs(4);
+pub(super) const OBSERVATION_LIMIT: Duration = Duration::from_secs(4);
 /// The interval between two probes of a starting component.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The lifetime of the provider's client certificate. Longer than any run.
@@ -44,25 +42,10 @@ pub(crate) struct Round {
     lost_server: BTreeSet<At>,
     pub(crate) has_admins: Option<bool>,
     holders: Option<[Option<String>; 2]>,
-}
-
-/// The cluster-wide state that a ready API server reports.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Reported {
-    has_admins: Option<bool>,
-    /// The holders of the controller manager lease and the scheduler lease.
-    holders: Option<[Option<String>; 2]>,
-}
-
-/// Returns the holders of the controller manager lease and the scheduler lease, or `None` if a lease cannot be read.
-pub(crate) async fn holders(api: &Api) -> Option<[Option<String>; 2]> {
-    let lease = async |component: Component| {
-        let lease = api.lease(component.program()).await.ok()?;
-        Some(lease.map(|it| it.holder))
-    };
-    let (manager, scheduler) =
-        tokio::join!(lease(Component::ControllerManager), lease(Component::Scheduler));
-    Some([manager?, scheduler?])
+    /// The time since which a lease has been vacant, or at which the cause of that was last looked for.
+    pub(super) vacant_since: Option<Instant>,
+    /// True if the planner had to wait after the last round.
+    pub(crate) planner_waits: bool,
 }
 
 impl ControlPlane<'_> {
@@ -81,6 +64,9 @@ impl ControlPlane<'_> {
         if self.credentials.is_none() && alive.values().any(is_any) {
             self.credentials = self.issue_provider_credentials().await?;
         }
+        // This may take long, so it comes before the probes, whose results must be fresh.
+        let needs_report = self.round.planner_waits && self.round.lacks_report();
+        let awaited = if needs_report { self.await_report().await } else { None };
         let (layouts, observations, credentials) =
             (&self.layouts, &self.observations, &self.credentials);
         let desired = &self.run_config.desired;
@@ -92,7 +78,9 @@ impl ControlPlane<'_> {
             let server = async {
                 let credentials = credentials.as_ref().filter(|_| is_any(alive))?;
                 let server = Server::new(desired, socket(Component::ApiServer));
-                timeout(OBSERVATION_LIMIT, reported_by(&host, server, credentials)).await.ok()
+                let ready = timeout(OBSERVATION_LIMIT, until_ready(&host, server, credentials));
+                let api = ready.await.ok()?;
+                Some(timeout(OBSERVATION_LIMIT, Reported::read(&api)).await.unwrap_or_default())
             };
             let healthy = async |it: Component| {
                 alive.contains(&it)
@@ -116,6 +104,9 @@ impl ControlPlane<'_> {
                 serves.insert(server_at);
                 reported.push(it);
             }
+        }
+        if !reported.is_empty() {
+            reported.extend(awaited);
         }
         self.round.conclude(&alive, serves, &reported);
         // An API server that knows none of etcd's members cannot become ready.
@@ -212,25 +203,37 @@ impl Server {
     }
 }
 
-/// Polls an API server until it is ready.
-async fn reported_by(host: &Host, server: Server, credentials: &Credentials) -> Reported {
+/// Polls an API server until it is ready, and returns the connection. Only its health endpoint decides that, because a busy server
+/// throttles all other requests.
+async fn until_ready(host: &Host, server: Server, credentials: &Credentials) -> Api {
     loop {
-        match ask_server(host, server, credentials).await {
-            Some(it) => return it,
+        match open_if_ready(host, server, credentials).await {
+            Some(api) => return api,
             None => sleep(POLL_INTERVAL).await,
         }
     }
 }
 
+/// Connects to an API server. Returns `None` if it is not ready or does not answer.
+pub(crate) async fn open_if_ready(
+    host: &Host,
+    server: Server,
+    credentials: &Credentials,
+) -> Option<Api> {
+    let api = server.open(host, credentials).await?.ok()?;
+    api.is_ready().await.ok()?.then_some(api)
+}
+
 /// Returns true if an API server becomes ready before it counts as stuck.
 pub(crate) async fn becomes_ready(host: &Host, server: Server, credentials: &Credentials) -> bool {
-    timeout(STUCK_AFTER, reported_by(host, server, credentials)).await.is_ok()
+    timeout(STUCK_AFTER, until_ready(host, server, credentials)).await.is_ok()
 }
 
 /// Returns true if an API server is ready now.
 pub(crate) async fn is_ready(host: &Host, server: Server, credentials: &Credentials) -> bool {
-    let ask = async { server.open(host, credentials).await?.ok()?.is_ready().await.ok() };
-    timeout(OBSERVATION_LIMIT, ask).await.ok().flatten().unwrap_or(false)
+    timeout(OBSERVATION_LIMIT, open_if_ready(host, server, credentials))
+        .await
+        .is_ok_and(|it| it.is_some())
 }
 
 /// Polls a controller manager or scheduler until it is healthy.
@@ -238,47 +241,22 @@ async fn becomes_healthy(host: &Host, at: SocketAddr) {
     poll_until(POLL_INTERVAL, || is_controller_healthy(host, at)).await;
 }
 
-/// Probes an API server once. Returns `None` if it is not ready or does not answer.
-async fn ask_server(host: &Host, server: Server, credentials: &Credentials) -> Option<Reported> {
-    let api = server.open(host, credentials).await?.ok()?;
-    if !api.is_ready().await.ok()? {
-        return None;
-    }
-    let (missing, holders) = tokio::join!(missing_binding(&api), holders(&api));
-    Some(Reported { has_admins: missing.ok().map(|it| it.is_none()), holders })
-}
-
 /// Returns true if an API server can no longer complete requests: it does not respond, or it cannot read from etcd.
 pub(crate) async fn hangs(host: &Host, server: Server, credentials: &Credentials) -> bool {
     let read = async {
-        let lease = match server.open(host, credentials).await {
+        let failed = match server.open(host, credentials).await {
             None => return true,
-            Some(Ok(api)) => api.lease(Component::Scheduler.program()).await,
+            Some(Ok(api)) => api.failed_checks("/livez").await,
             Some(Err(error)) => Err(error),
         };
-        match lease {
-            Err(CallError::Status { status, .. }) => status.is_server_error(),
+        match failed {
+            Ok(checks) => checks.is_some_and(|all| all.iter().any(|it| it == "etcd")),
             Err(CallError::Late(_)) => true,
             // A server that fails the TLS handshake may still serve its existing connections.
-            Ok(_) | Err(CallError::Open(_) | CallError::Broken(..)) => false,
+            Err(_) => false,
         }
     };
     timeout(OBSERVATION_LIMIT, read).await.unwrap_or(true)
-}
-
-/// Returns the name of a `ClusterRoleBinding` that the provider created and that has been deleted since.
-async fn missing_binding(api: &Api) -> Result<Option<&'static str>, CallError> {
-    let of_kubelets = Binding::for_kubelet_client(KUBELET_CLIENT);
-    let all =
-        [(ADMINISTRATORS, Binding::administrators(ADMINISTRATORS)), (KUBELET_CLIENT, of_kubelets)];
-    for (name, binding) in all {
-        // Both names are valid constants, so this never skips a binding.
-        let Ok(binding) = binding else { continue };
-        if !api.has(&binding).await? {
-            return Ok(Some(name));
-        }
-    }
-    Ok(None)
 }
 
 async fn is_controller_healthy(host: &Host, at: SocketAddr) -> bool {
@@ -314,6 +292,19 @@ impl Round {
         self.stuck = stuck.map(|(at, _)| at.clone()).collect();
         self.has_admins = reported.iter().find_map(|it| it.has_admins);
         self.holders = reported.iter().find_map(|it| it.holders.clone());
+        let is_vacant = self.holders.iter().flatten().any(Option::is_none);
+        self.vacant_since = if is_vacant { self.vacant_since.or(Some(now)) } else { None };
+    }
+
+    /// Returns true if an API server was ready in the last round, but none reported the leases and the bindings in time.
+    fn lacks_report(&self) -> bool {
+        let is_served = self.serves.iter().any(|(_, it)| *it == Component::ApiServer);
+        is_served && (self.holders.is_none() || self.has_admins.is_none())
+    }
+
+    /// Returns true if both leases had a holder in the last round.
+    pub(super) fn has_leaders(&self) -> bool {
+        self.holders.as_ref().is_some_and(|all| all.iter().all(Option::is_some))
     }
 
     /// Marks the components that keep exiting or cannot become ready as stuck at once, unless a restart of their API server explains the exits.
@@ -352,33 +343,6 @@ impl Round {
             }
         }
     }
-}
-
-/// Asks the first ready API server for the provider's role bindings. Returns a finding if one is missing.
-pub async fn binding_drift(fleet: &Fleet, access: &Access) -> Option<Finding> {
-    let credentials = &credentials(fleet, access).await?;
-    let asked = fleet.first(async |key, host| {
-        let missing = async {
-            let address = access.nodes.get(&key)?;
-            let server = Server { at: *address, identity: address.ip() };
-            let api = server.open(&host, credentials).await?.ok()?;
-            // An API server that is still starting may refuse an administrator.
-            api.is_ready().await.ok().filter(|it| *it)?;
-            missing_binding(&api).await.ok()
-        };
-        timeout(OBSERVATION_LIMIT, missing).await.ok().flatten().ok_or_else(|| {
-            let source = "its API server is not ready".into();
-            HostError::Unreachable { host: host.name().clone(), source }
-        })
-    });
-    let text = match asked.await.ok()?? {
-        // The administrators cannot read either object, so the cause is unknown.
-        ADMINISTRATORS => format!(
-            "the administrators are locked out: the ClusterRoleBinding {ADMINISTRATORS} or the ClusterRole cluster-admin is missing"
-        ),
-        name => format!("the ClusterRoleBinding {name} is missing"),
-    };
-    Some(Finding::new(text).about(About::Binding))
 }
 
 #[cfg(test)]

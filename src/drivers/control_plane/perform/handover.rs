@@ -74,21 +74,11 @@ impl ControlPlane<'_> {
         abandoned.retain(|it| {
             components.contains(it) && self.layouts.keys().all(|key| is_down(key, *it))
         });
-        let Some(credentials) = self.credentials.as_ref().filter(|_| !abandoned.is_empty()) else {
+        if abandoned.is_empty() {
             return;
-        };
-        let desired = &self.run_config.desired;
-        let opened = self.fleet.first(async |key, host| {
-            let at =
-                self.observations[&key].socket(&self.layouts[&key], desired, Component::ApiServer);
-            let api = Server::new(desired, at).open(&host, credentials).await.and_then(Result::ok);
-            api.ok_or_else(|| HostError::Unreachable {
-                host: host.name().clone(),
-                source: "its API server does not answer".into(),
-            })
-        });
+        }
         let free = async {
-            let Ok(api) = opened.await else { return };
+            let Some(api) = self.ask_any_server(|api| async { Some(api) }).await else { return };
             for component in abandoned {
                 if let Err(error) = api.release_expired_lease(component.program()).await {
                     tracing::warn!(%component, %error, "cannot free the leader lease; waiting for it to expire");

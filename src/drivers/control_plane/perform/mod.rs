@@ -12,17 +12,18 @@ pub(super) mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clients::kubernetes::names_admission;
 use host::HostError;
 use host::messages::BindAdministratorsRequest;
 use host::messages::service_request::Action;
 use planner::artifacts::{self, Release};
-use planner::control_plane::{CaKind, Component, Data, KUBELET_CLIENT, Step, Version};
+use planner::control_plane::{CaKind, ClusterWork, Component, Data, KUBELET_CLIENT, Step, Version};
 use planner::name::Name;
 
 use self::removal::Keys;
-use super::ControlPlane;
 use super::access::ADMINISTRATORS;
 use super::journal::HostState;
+use super::{ControlPlane, PostponedWork};
 use crate::drivers::binaries::Binaries;
 use crate::drivers::journal::Journal as _;
 use crate::drivers::write_record;
@@ -213,6 +214,13 @@ impl ControlPlane<'_> {
             })
             .await
         });
-        most_severe(bound.await).map(drop)
+        match most_severe(bound.await) {
+            Err(HostError::Failed { reason, .. }) if names_admission(&reason) => {
+                let cause = format!("Kubernetes refused a request: {reason}");
+                self.postpone(PostponedWork::new(ClusterWork::Bindings, cause));
+                Ok(())
+            }
+            bound => bound.map(drop),
+        }
     }
 }

@@ -224,7 +224,7 @@ impl Converges for ControlPlane {
             let of = (&run_config.own, &layouts);
             network = check_network(fleet, &needs, of, awaited).await?;
         }
-        let mut world = World::new(fleet, &mut etcd, run_config, layouts, destroyed);
+        let mut world = World::new(fleet, &mut etcd, run_config, layouts, destroyed).within(run);
         let mut converged = converge_with_rotation(&mut world, run, trial).await;
         let is_done = converged.stopped.is_none() && !destroyed && trial.mode() != Mode::Undo;
         let end = converged.observed.as_ref().filter(|_| is_done);
@@ -232,6 +232,8 @@ impl Converges for ControlPlane {
         if is_done && left.is_none() {
             converged.stopped = world.remove_retired_cas(run).await;
         }
+        let in_cluster = if is_done { world.conclude_postponed_work().await } else { Vec::new() };
+        let left = left.into_iter().chain(in_cluster.iter().map(postponement::warning_of_work));
         let reported = converged.observed.iter().filter(|_| !destroyed);
         let reported = reported.flat_map(|it| warnings(&desired, it));
         // The plan has already shown the warnings that follow from the configuration.

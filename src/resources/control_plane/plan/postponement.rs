@@ -16,7 +16,7 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 
 use crate::drivers::SeenHost as _;
-use crate::drivers::control_plane::HostObservation;
+use crate::drivers::control_plane::{HostObservation, PostponedWork};
 use crate::engine::{FleetKey, current_hosts, steps_of};
 use crate::lifecycle::fleet::RunResult;
 use crate::lifecycle::host_resource::ResultOf;
@@ -164,6 +164,12 @@ pub(crate) fn of_ca_phase(desired: &Desired, mut observed: Observed) -> Option<P
 /// Returns the warning of a plan or an apply that postpones work.
 pub(crate) fn warning(postponed: &Postponed) -> Diagnostic {
     Diagnostic::warning(Postponed::TITLE, format!("In this apply, {postponed}."))
+}
+
+/// Returns the warning of an apply that postpones work because of something inside the cluster.
+pub(crate) fn warning_of_work(postponed: &PostponedWork) -> Diagnostic {
+    Diagnostic::warning(postponed.work.title(), postponed.details.join("\n"))
+        .hint(postponed.work.advice())
 }
 
 /// Refuses to remove a node's host while the removal of its previous host is postponed, because a run has only one former host for

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use planner::Kind;
 use planner::control_plane::{
-    Component, Data, Desired, Facts, KeysId, Leader, Leaders, Minors, Node, Observed, Part,
-    ProxyState, Refusal, Rewrite, Rotation, Route, Settings, Step, StoredBundle, Version,
+    Component, Data, Desired, Facts, InCluster, KeysId, Leader, Leaders, Minors, Node, Observed,
+    Part, ProxyState, Refusal, Rotation, Route, Settings, Step, StoredBundle, Version,
     changed_settings, describe_steps, is_sufficient, next, predict, read_at_start, renders_same,
 };
 use planner::health::About;
@@ -39,7 +39,9 @@ pub(crate) fn step_plan(
     if let Some(rotation) = private.key_rotation {
         set_key_rotation(&mut observed, rotation);
     }
-    require_older_keys(&mut observed, desired);
+    if let Some(before) = prior.and_then(specified).and_then(Result::ok) {
+        require_older_keys(&mut observed, &before, desired);
+    }
     let apply = |it: &mut Observed, step: &Step| predict(desired, it, step);
     let found = steps_of(observed.clone(), |it| next(desired, it), apply);
     let mut approved = ApprovedChanges::by(&found.steps);
@@ -122,10 +124,11 @@ fn set_key_rotation(observed: &mut Observed, rotation: Rotation) {
 }
 
 /// Marks the API servers as outdated if a restore may bring back Secrets whose keys they no longer load.
-fn require_older_keys(observed: &mut Observed, desired: &Desired) {
+fn require_older_keys(observed: &mut Observed, before: &Desired, desired: &Desired) {
     for node in observed.nodes.values_mut() {
         if let Node::Seen(facts) = node
-            && matches!(facts.rotation.rewrite, Rewrite::Done(it) if it != desired.etcd.generation)
+            && !facts.rotation.needs_rewrite(before)
+            && facts.rotation.needs_rewrite(desired)
             && 1 < facts.rotation.active.encryption_key
             && let Some(running) = &mut facts.part_mut(Component::ApiServer).running
         {
@@ -241,6 +244,7 @@ fn observed(
         cutover: None,
         applied_minor: before.as_ref().map(Desired::minor),
         has_upgrade_snapshot: false,
+        in_cluster: InCluster::default(),
         has_admins: prior.map(|_| !private.common.findings.has(About::Binding)),
         recovery: may_recover.then(|| KeysId(String::new())),
         failed: BTreeMap::new(),

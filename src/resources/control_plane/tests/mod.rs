@@ -11,7 +11,10 @@ mod removal;
 mod rotations;
 pub(crate) mod shared_ca;
 
+use planner::control_plane::ClusterWork;
 use planner::control_plane::Refusal;
+use planner::control_plane::rewrite::{Interruption, LeftSecrets};
+use planner::health::Space;
 use serde_json::{Value as Json, json};
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::value::{Datum, Value};
@@ -19,6 +22,7 @@ use tfplugin::value::{Datum, Value};
 use super::model::{authentication, complete, webhooks};
 use super::plan::{postponement, upgrade};
 use super::*;
+use crate::drivers::control_plane::PostponedWork;
 use crate::engine::ApprovedChanges;
 use crate::lifecycle::host_resource::OnHosts;
 use crate::provider::tests::{USUAL, client};
@@ -98,6 +102,30 @@ pub(crate) fn postponements() -> [Diagnostic; 2] {
         ["cp-1", "cp-2", "cp-4"].map(|it| vec![it.parse().unwrap()]);
     let work = planner::control_plane::Postponed { restarts, removals, unknown };
     [postponement::warning(&work), postponement::moves_again("cp-2")]
+}
+
+/// Returns the warnings about work that an apply leaves because of something inside the cluster.
+pub(crate) fn postponed_work() -> Vec<Diagnostic> {
+    let refusal = r#"failed calling webhook "guard.example.test": connection refused"#;
+    let mut left = LeftSecrets::default();
+    left.refuse("shop", "db", refusal);
+    left.refuse("shop", "tls", refusal);
+    let interruptions = [
+        Interruption::NoProgress(None),
+        Interruption::NoProgress(Some("429 Too Many Requests".to_owned())),
+        Interruption::NoRoom(Space { file: 97 << 20, in_use: 95 << 20, quota: 128 << 20 }),
+        Interruption::SpaceUnknown("a: connection refused".to_owned()),
+        Interruption::NotListed("403 Forbidden".to_owned()),
+        Interruption::EndpointDown,
+        Interruption::NoTime,
+    ];
+    let mut causes = vec![(ClusterWork::Rewrite, left.lines().concat())];
+    causes.extend(interruptions.map(|it| (ClusterWork::Rewrite, it.to_string())));
+    for work in [ClusterWork::Bindings, ClusterWork::Election, ClusterWork::RetiredCas] {
+        causes.push((work, format!("Kubernetes refused a request: {refusal}")));
+    }
+    let all = causes.into_iter().map(|(work, cause)| PostponedWork::new(work, cause));
+    all.map(|it| postponement::warning_of_work(&it)).collect()
 }
 
 /// Returns the diagnostics of plans that change the minor version.

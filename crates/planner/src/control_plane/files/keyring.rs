@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::control_plane::phases::key_rotation::{KmsUse, Rotation};
-use crate::control_plane::{Component, Desired, EncryptionKey};
+use crate::control_plane::{Component, Desired, EncryptionFile, EncryptionKey};
 use crate::name::DirPath;
 
 /// A KMS v2 plugin that runs on each node.
@@ -172,6 +172,22 @@ resources:
 ",
             own.concat()
         ))
+    }
+
+    /// Returns true if the desired encryption configuration may decrypt Secrets that `present` cannot. A key that has never been active
+    /// does not count.
+    pub fn decrypts_more_than(&self, present: &EncryptionFile, desired: &Desired) -> bool {
+        let wanted = self.encryption(desired).unwrap_or_default();
+        let Ok(wanted) = EncryptionFile::parse(wanted.as_bytes()) else { return false };
+        let unused: Vec<_> = self
+            .all_encryption_keys()
+            .filter(|(generation, _)| self.rotation.active.encryption_key < *generation)
+            .map(|(generation, key)| NamedKey::own(generation, key))
+            .collect();
+        let adds_key =
+            wanted.keys.iter().any(|it| !present.keys.contains(it) && !unused.contains(it));
+        let adds_kms = wanted.has_kms && !present.has_kms;
+        adds_key || adds_kms
     }
 
     /// Renders each inherited key as a provider of the encryption configuration.

@@ -10,6 +10,8 @@ pub struct EncryptionFile {
     pub(crate) keys: Vec<NamedKey>,
     /// Descriptions of all other providers, and of encrypted resources other than Secrets.
     pub(crate) others: Vec<String>,
+    /// True if the file has the control plane's KMS plugin.
+    pub(crate) has_kms: bool,
     /// True if the file lists any resource. An API server does not load a file that lists none.
     has_resources: bool,
     /// The type of the provider that writes Secrets: the first provider of the first entry that covers them.
@@ -67,7 +69,10 @@ impl EncryptionFile {
             "kms"
                 if settings
                     .field("name")
-                    .is_some_and(|it| text(it).as_deref() == Ok(Kms::NAME)) => {}
+                    .is_some_and(|it| text(it).as_deref() == Ok(Kms::NAME)) =>
+            {
+                self.has_kms = true;
+            }
             "secretbox" | "aescbc" | "aesgcm" => {
                 let [keys] = fields(settings, ["keys"])?;
                 for key in list(keys, "keys")? {

@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::cluster_work::ClusterWork;
 use super::desired::extra_args::Component;
 use super::desired::value_types::EtcdEndpoint;
 use super::desired::version::Version;
@@ -19,6 +20,7 @@ use super::phases::minor_versions::Minors;
 use crate::host::{Certificates, MachineId, Owner, Unit};
 use crate::kubeadm::Obstacle;
 use crate::name::Name;
+use crate::undecryptable::UndecryptableSecret;
 
 /// The result of observing all hosts once.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +51,19 @@ pub struct Observed {
     pub has_upgrade_snapshot: bool,
     /// Nodes that this run rolled back because they did not become ready, each with the cause if a log showed one.
     pub failed: BTreeMap<Name, Option<FailureCause>>,
+    /// The obstacles that this run has met inside the cluster.
+    pub in_cluster: InCluster,
+}
+
+/// The obstacles that a run has met inside the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InCluster {
+    /// The work that this run has tried, and leaves to a later apply.
+    pub postponed: BTreeSet<ClusterWork>,
+    /// A Secret that a running API server cannot decrypt.
+    pub undecryptable: Option<UndecryptableSecret>,
+    /// True if this run has found expired certificates, whose replacement may need restarts in spite of such a Secret.
+    pub had_invalid_certificates: bool,
 }
 
 /// The log line that explains why a component did not become ready.
@@ -74,6 +89,7 @@ pub enum Node {
 
 /// The facts that a reachable host reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Facts {
     pub machine: MachineId,
     /// The owner according to the host's record.
@@ -109,6 +125,8 @@ pub struct Facts {
     pub stores_plaintext: bool,
     /// True if the node last used another etcd cluster, and this run has not yet re-encrypted the Secrets.
     pub had_other_etcd: bool,
+    /// True if the encryption configuration lacks a key that the spec gives it, and that Secrets may be encrypted with.
+    pub lacks_keys: bool,
 }
 
 /// A manually edited encryption configuration whose replacement could lose a key. This type holds no secrets.
@@ -250,6 +268,7 @@ impl Facts {
             unmanaged: None,
             stores_plaintext: false,
             had_other_etcd: false,
+            lacks_keys: false,
         }
     }
 

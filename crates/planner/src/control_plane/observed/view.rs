@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Facts, Leader, Node, Observed, Settings};
 use crate::Next;
+use crate::control_plane::ClusterWork;
 use crate::control_plane::desired::Desired;
 use crate::control_plane::desired::extra_args::Component;
 use crate::control_plane::desired::version::Version;
@@ -55,6 +56,11 @@ impl<'a> View<'a> {
         self.seen().filter(|(_, it)| is_it(it)).map(|(name, _)| name.clone()).collect()
     }
 
+    /// Returns true if this run has tried the work, and leaves it to a later apply.
+    pub(crate) fn has_postponed(&self, work: ClusterWork) -> bool {
+        self.observed.in_cluster.postponed.contains(&work)
+    }
+
     /// Returns the desired nodes that are unreachable and have never been observed.
     pub(crate) fn never_seen(&self) -> Vec<Name> {
         let never = self.node_views.iter().filter(|it| it.facts.is_none() && it.last.is_none());
@@ -79,6 +85,10 @@ impl<'a> View<'a> {
         }
         if self.is_last(name) {
             return Some(Next::Refuse(Refusal::WouldStopLast(name.clone())));
+        }
+        // Only the postponed work would end these waits.
+        if self.has_postponed(ClusterWork::Bindings) || self.has_postponed(ClusterWork::Election) {
+            return None;
         }
         let Some(leaders) = &self.observed.leaders else {
             return Some(Next::Wait(

@@ -3,6 +3,7 @@
 use super::rescue::CONTROLLERS;
 use super::{PhaseResult, all_hosts, differ, recovery_bundle, remove_nodes, strays};
 use crate::Next;
+use crate::control_plane::ClusterWork;
 use crate::control_plane::desired::extra_args::Component;
 use crate::control_plane::desired::version::Version;
 use crate::control_plane::observed::view::View;
@@ -135,6 +136,9 @@ fn stale(name: &Name, facts: &Facts, version: Version) -> Option<Step> {
 }
 
 fn administrators(view: &View) -> PhaseResult {
+    if view.has_postponed(ClusterWork::Bindings) {
+        return None;
+    }
     match view.observed.has_admins {
         Some(true) => None,
         None => Some(Next::Wait("an API server to answer".to_owned())),
@@ -162,6 +166,9 @@ fn controllers(view: &View, version: Version) -> PhaseResult {
         if let Some(component) = of(Unit::Starting) {
             return Some(Next::Wait(format!("{component} on {name} to become ready")));
         }
+    }
+    if view.has_postponed(ClusterWork::Election) {
+        return None;
     }
     let missing = view.observed.leaders.as_ref()?.missing()?;
     Some(Next::Wait(format!("a {missing} to be elected leader")))

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{PhaseResult, all_hosts, unobserved};
 use crate::Next;
 use crate::control_plane::observed::view::View;
-use crate::control_plane::{Desired, Encryption, Facts, Refusal, Step};
+use crate::control_plane::{ClusterWork, Desired, Encryption, Facts, Refusal, Step};
 
 /// The generation of each kind of key. A new control plane starts with generation 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,11 +163,15 @@ impl Rotation {
             Some(Phase::Switch)
         } else if self.needs_rewrite(desired) {
             Some(Phase::Rewrite)
-        } else if self.trusts_previous && !desired.trusts_previous_account_key {
-            Some(Phase::DropPrevious)
         } else {
-            None
+            self.next_after_rewrite(desired)
         }
+    }
+
+    /// Returns the phase that follows the rewrite, and does not depend on it.
+    fn next_after_rewrite(self, desired: &Desired) -> Option<Phase> {
+        let drops_previous = self.trusts_previous && !desired.trusts_previous_account_key;
+        drops_previous.then_some(Phase::DropPrevious)
     }
 
     /// Returns the state after a phase.
@@ -267,7 +271,13 @@ pub(crate) fn prepare(view: &View) -> PhaseResult {
 /// Returns the next rotation phase. Call it only when all nodes are ready with their keyring and the recovery bundle is up to date.
 pub(crate) fn advance(view: &View) -> PhaseResult {
     let latest = Facts::with_latest_keyring(view.seen().map(|(_, facts)| facts))?;
-    let phase = latest.rotation.next(view.desired)?;
+    let mut phase = latest.rotation.next(view.desired)?;
+    // A node that does not answer may still write with the previous key.
+    let has_silent_node = !unobserved(view.observed.nodes.iter()).is_empty();
+    let rewrite_waits = has_silent_node || view.has_postponed(ClusterWork::Rewrite);
+    if phase == Phase::Rewrite && rewrite_waits {
+        phase = latest.rotation.next_after_rewrite(view.desired)?;
+    }
     rotate(view, phase, |facts| facts.keys == latest.keys)
 }
 

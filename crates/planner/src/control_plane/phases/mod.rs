@@ -13,6 +13,7 @@ mod remove_nodes;
 mod renew;
 mod rescue;
 mod rolling_update;
+mod undecryptable;
 
 use std::collections::BTreeMap;
 
@@ -41,6 +42,8 @@ pub(super) type PhaseResult = Option<Next<Step, Refusal>>;
 /// - No API server is given a lower minor version to act as than one that has written to etcd, except by a rollback.
 /// - An encryption configuration is never replaced while any node's configuration has keys that the provider does not manage.
 /// - Keys are generated only after all hosts were inspected. Existing data in etcd is used only if it belongs to this control plane.
+/// - While a Secret cannot be decrypted, no ready API server is stopped, except to give it keys or to replace expired certificates.
+/// - Work that Kubernetes has refused in this run is skipped, and delays no other step.
 /// - A control plane that matches the spec is not touched.
 pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     if let Some(refusal) = refuse_hosts(observed).or_else(|| unmanaged(observed)) {
@@ -48,7 +51,10 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     }
     let view = View::new(desired, observed);
     match decide(&view) {
-        Next::Act(step) => minor_versions::protect(&view, &step).unwrap_or(Next::Act(step)),
+        Next::Act(step) => match undecryptable::refuse(&view, &step) {
+            Some(refusal) => Next::Refuse(refusal),
+            None => minor_versions::protect(&view, &step).unwrap_or(Next::Act(step)),
+        },
         next => next,
     }
 }

@@ -3,6 +3,7 @@
 use super::PhaseResult;
 use super::redundancy::bars_restart;
 use crate::Next;
+use crate::control_plane::ClusterWork;
 use crate::control_plane::desired::extra_args::Component;
 use crate::control_plane::desired::version::Version;
 use crate::control_plane::observed::Facts;
@@ -46,6 +47,9 @@ pub(crate) fn is_rollback_barred(view: &View, name: &Name, facts: &Facts) -> boo
 /// Restores the administrators' binding if it was deleted. Without it the provider cannot read the leader leases, so every restart would
 /// wait.
 pub(crate) fn administrators(view: &View) -> PhaseResult {
+    if view.has_postponed(ClusterWork::Bindings) {
+        return None;
+    }
     let can_bind = |it: &Facts| it.serves() && it.keys.is_some();
     let (on, _) = view.seen().find(|(_, it)| can_bind(it))?;
     let is_gone = view.observed.has_admins == Some(false);

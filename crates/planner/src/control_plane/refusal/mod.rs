@@ -16,6 +16,7 @@ use super::desired::version::VersionError;
 use super::files::EncryptionKey;
 use super::observed::{FailureCause, UnmanagedEncryption};
 use crate::name::{List, Name};
+use crate::undecryptable::UndecryptableSecret;
 use crate::unit_hint;
 
 /// The attribute of the resource that a refusal refers to.
@@ -242,6 +243,9 @@ pub enum Refusal {
         "with `encryption_at_rest = \"none\"` there is no key: remove `kms` and `rotations.encryption_key`"
     )]
     NotEncrypted,
+    /// An API server that starts would not become ready.
+    #[error("{}", .0.refusal())]
+    Undecryptable(UndecryptableSecret),
     /// A destroy was requested while `deletion_protection` is on.
     #[error("`deletion_protection` is on: set it to false and apply before destroying")]
     Protected,
@@ -304,7 +308,7 @@ impl Refusal {
             },
             Self::ForeignData(_) => Subject::EtcdPrefix,
             Self::Cutover(_) => Subject::Attribute("migrate_from"),
-            Self::KeysLost | Self::WouldStopLast(_) => Subject::Cluster,
+            Self::KeysLost | Self::WouldStopLast(_) | Self::Undecryptable(_) => Subject::Cluster,
             Self::UnreachableAtDestroy(_) | Self::UnreachableAtRecovery(_) => Subject::LostHosts,
             Self::OlderKey { .. } => Subject::Attribute("rotations"),
             Self::SharedIssuer(_) => Subject::Attribute("additional_service_account_issuers"),

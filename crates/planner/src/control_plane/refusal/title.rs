@@ -66,6 +66,7 @@ impl Refusal {
             Self::OlderKey { .. } => "A key generation cannot be lowered",
             Self::NoKms => "The KMS plugin is not configured",
             Self::NotEncrypted => "Encryption settings are given but encryption is off",
+            Self::Undecryptable(_) => "A Secret cannot be decrypted",
             Self::Protected => "The control plane is protected from deletion",
         }
     }

@@ -14,6 +14,7 @@ use crate::control_plane::*;
 use crate::host::{Certificates, MachineId, Owner, Unit};
 use crate::name::OnDestroy;
 use crate::tests::cases::{Case, Words, apply, letter};
+use crate::undecryptable::UndecryptableSecret;
 
 fn socket(name: &str) -> SocketAddr {
     SocketAddr::new(placement(name).address, 6443)
@@ -167,6 +168,14 @@ const MACHINE: &Words<Machine> = &[
     }),
     // Keys, certificates, records.
     ("other keys", |it| it.facts.keys = Some(KeysId("l".to_owned()))),
+    ("encryption key 2", |it| {
+        let keys = Generations { encryption_key: 2, service_account_key: 1 };
+        (it.facts.rotation.newest, it.facts.rotation.active) = (keys, keys);
+        it.facts.rotation.rewrite = Rewrite::Done(0);
+    }),
+    ("Secrets left to encrypt", |it| it.facts.rotation.rewrite = Rewrite::Pending),
+    ("a previous account key", |it| it.facts.rotation.trusts_previous = true),
+    ("too few encryption keys", |it| it.facts.lacks_keys = true),
     ("no keys", |it| it.facts.keys = None),
     ("due certificates", |it| it.facts.certificates = Certificates::Due),
     ("invalid certificates", |it| it.facts.certificates = Certificates::Invalid),
@@ -190,6 +199,14 @@ const FLEET: &Words<Observed> = &[
     ("last applied as 1.34", |it| it.applied_minor = Some(34)),
     ("administrators bound", |it| it.has_admins = Some(true)),
     ("administrators not bound", |it| (it.has_admins, it.leaders) = (Some(false), None)),
+    ("rewrite postponed", |it| it.in_cluster.postponed.extend([ClusterWork::Rewrite])),
+    ("bindings postponed", |it| it.in_cluster.postponed.extend([ClusterWork::Bindings])),
+    ("election postponed", |it| it.in_cluster.postponed.extend([ClusterWork::Election])),
+    ("one Secret undecryptable", |it| {
+        let error = r#"unable to transform key "/registry/secrets/shop/db""#;
+        it.in_cluster.undecryptable = UndecryptableSecret::named_in(error);
+    }),
+    ("expired certificates replaced", |it| it.in_cluster.had_invalid_certificates = true),
     ("keys from a recovery bundle", |it| it.recovery = Some(KeysId("k".to_owned()))),
     ("unknown leaders", |it| {
         it.leaders = Some(Leaders { controller_manager: Leader::Other, scheduler: Leader::Other });
@@ -252,6 +269,7 @@ pub(crate) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
         cutover: None,
         applied_minor: None,
         has_upgrade_snapshot: false,
+        in_cluster: InCluster::default(),
         has_admins: serves.then_some(is_formed),
         recovery: None,
         failed,
@@ -290,6 +308,8 @@ impl Case for KubernetesCase {
                 Some(("emulating", it)) => spec.emulated = parse_minor(it),
                 Some(("members", it)) => spec.etcd.endpoints = members(it),
                 Some(("encryption", "key 2")) => spec.rotations.encryption_key = 2,
+                Some(("encryption", "key 3")) => spec.rotations.encryption_key = 3,
+                Some(("no", "previous account key")) => spec.trusts_previous_account_key = false,
                 Some(("etcd", "proxy")) => spec.route = Route::Proxy,
                 Some(("lost", it)) => {
                     spec.lost_hosts.insert(it.parse().unwrap());
@@ -302,7 +322,7 @@ impl Case for KubernetesCase {
                 None if item == "purged" => spec.on_destroy = OnDestroy::Purge,
                 _ => {
                     return Err(format!(
-                        "{item:?} is none of Kubernetes, emulating, members, encryption key 2, etcd proxy, lost, recipients, protected, destroyed, purged"
+                        "{item:?} is none of Kubernetes, emulating, members, encryption key 2 or 3, no previous account key, etcd proxy, lost, recipients, protected, destroyed, purged"
                     ));
                 }
             }

@@ -367,6 +367,7 @@ impl World {
             cutover: None,
             applied_minor: None,
             has_upgrade_snapshot: self.has_upgrade_snapshot,
+            in_cluster: InCluster::default(),
             has_admins: can_ask.then_some(self.has_admins),
             recovery: self.recovery.clone(),
             failed: self.failed.iter().map(|it| (key_name(*it), None)).collect(),

@@ -1,0 +1,161 @@
+//! The questions about objects in the cluster. A busy API server may throttle them, so their answers say nothing about its health.
+#![expect(clippy::disallowed_methods, reason = "measures for how long a lease is vacant")]
+
+use std::time::Duration;
+
+use clients::kubernetes::{Api, Binding, CallError, names_admission};
+use host::HostError;
+use planner::control_plane::{ClusterWork, Component, KUBELET_CLIENT};
+use planner::health::{About, Finding};
+use planner::undecryptable::UndecryptableSecret;
+use tokio::time::{Instant, timeout};
+
+use super::readiness::{OBSERVATION_LIMIT, Server};
+use crate::drivers::control_plane::access::{ADMINISTRATORS, Access, credentials};
+use crate::drivers::control_plane::{CONTROLLERS, ControlPlane, PostponedWork};
+use crate::engine::Fleet;
+
+/// The time in which a standby takes a vacant lease, unless something prevents it.
+const ELECTION_LIMIT: Duration = Duration::from_secs(20);
+
+/// The cluster-wide state that a ready API server reports.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Reported {
+    pub(super) has_admins: Option<bool>,
+    /// The holders of the controller manager lease and the scheduler lease.
+    pub(super) holders: Option<[Option<String>; 2]>,
+}
+
+impl Reported {
+    pub(super) async fn read(api: &Api) -> Self {
+        let (missing, holders) = tokio::join!(missing_binding(api), holders(api));
+        Self { has_admins: missing.ok().map(|it| it.is_none()), holders }
+    }
+}
+
+/// Returns the holders of the controller manager lease and the scheduler lease, or `None` if a lease cannot be read.
+pub(crate) async fn holders(api: &Api) -> Option<[Option<String>; 2]> {
+    let lease = async |component: Component| {
+        let lease = api.lease(component.program()).await.ok()?;
+        Some(lease.map(|it| it.holder))
+    };
+    let (manager, scheduler) =
+        tokio::join!(lease(Component::ControllerManager), lease(Component::Scheduler));
+    Some([manager?, scheduler?])
+}
+
+/// Returns the name of a `ClusterRoleBinding` that the provider created and that has been deleted since.
+async fn missing_binding(api: &Api) -> Result<Option<&'static str>, CallError> {
+    let of_kubelets = Binding::for_kubelet_client(KUBELET_CLIENT);
+    let all =
+        [(ADMINISTRATORS, Binding::administrators(ADMINISTRATORS)), (KUBELET_CLIENT, of_kubelets)];
+    for (name, binding) in all {
+        // Both names are valid constants, so this never skips a binding.
+        let Ok(binding) = binding else { continue };
+        if !api.has(&binding).await? {
+            return Ok(Some(name));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the Secret that an API server cannot decrypt, if it names one.
+pub(crate) async fn undecryptable_secret(api: &Api) -> Option<UndecryptableSecret> {
+    UndecryptableSecret::named_in(&api.check_secrets().await.err()?.to_string())
+}
+
+impl ControlPlane<'_> {
+    /// Asks all running API servers at once, and returns the first answer that is not `None`.
+    pub(crate) async fn ask_any_server<T: Send, A>(
+        &self,
+        ask: impl Fn(Api) -> A + Sync,
+    ) -> Option<T>
+    where
+        A: Future<Output = Option<T>> + Send,
+    {
+        let (credentials, desired) = (self.credentials.as_ref()?, &self.run_config.desired);
+        let ask = &ask;
+        let asked = self.fleet.first(async |key, host| {
+            let answer = async {
+                let observation = self.observations.get(&key)?;
+                let at = observation.socket(&self.layouts[&key], desired, Component::ApiServer);
+                ask(Server::new(desired, at).open(&host, credentials).await?.ok()?).await
+            };
+            answer.await.ok_or_else(|| HostError::Unreachable {
+                host: host.name().clone(),
+                source: "its API server gave no answer".into(),
+            })
+        });
+        asked.await.ok()
+    }
+
+    /// Waits for the leases and the bindings for as long as a busy API server may take.
+    pub(super) async fn await_report(&self) -> Option<Reported> {
+        let read = |api: Api| async move {
+            if !api.is_ready().await.ok()? {
+                return None;
+            }
+            Some(Reported::read(&api).await)
+        };
+        self.ask_any_server(read).await
+    }
+
+    pub(crate) async fn find_undecryptable(&self) -> Option<UndecryptableSecret> {
+        self.ask_any_server(|api| async move { undecryptable_secret(&api).await }).await
+    }
+
+    /// Postpones the election if a lease stays vacant because a webhook or a policy refuses writes to it.
+    pub(crate) async fn check_elections(&mut self) {
+        if self.round.has_leaders() {
+            self.postponed.remove(&ClusterWork::Election);
+        }
+        let is_overdue = self.round.vacant_since.is_some_and(|it| ELECTION_LIMIT <= it.elapsed());
+        if !is_overdue || self.postponed.contains_key(&ClusterWork::Election) {
+            return;
+        }
+        let refusal = self.ask_any_server(|api| async move { refused_lease(&api).await }).await;
+        self.round.vacant_since = Some(Instant::now());
+        if let Some(cause) = refusal {
+            self.postpone(PostponedWork::new(ClusterWork::Election, cause));
+        }
+    }
+}
+
+/// Describes the refusal of a write to a leader lease, if a webhook or a policy refuses one.
+async fn refused_lease(api: &Api) -> Option<String> {
+    for component in CONTROLLERS {
+        if let Err(error) = api.try_lease_write(component.program()).await
+            && let Some(message) = error.refusal().filter(|it| names_admission(it))
+        {
+            return Some(format!("Kubernetes refused a write to the Lease {component}: {message}"));
+        }
+    }
+    None
+}
+
+/// Asks the first ready API server for the provider's role bindings. Returns a finding if one is missing.
+pub async fn binding_drift(fleet: &Fleet, access: &Access) -> Option<Finding> {
+    let credentials = &credentials(fleet, access).await?;
+    let asked = fleet.first(async |key, host| {
+        let missing = async {
+            let address = access.nodes.get(&key)?;
+            let server = Server { at: *address, identity: address.ip() };
+            let api = server.open(&host, credentials).await?.ok()?;
+            // An API server that is still starting may refuse an administrator.
+            api.is_ready().await.ok().filter(|it| *it)?;
+            missing_binding(&api).await.ok()
+        };
+        timeout(OBSERVATION_LIMIT, missing).await.ok().flatten().ok_or_else(|| {
+            let source = "its API server is not ready".into();
+            HostError::Unreachable { host: host.name().clone(), source }
+        })
+    });
+    let text = match asked.await.ok()?? {
+        // The administrators cannot read either object, so the cause is unknown.
+        ADMINISTRATORS => format!(
+            "the administrators are locked out: the ClusterRoleBinding {ADMINISTRATORS} or the ClusterRole cluster-admin is missing"
+        ),
+        name => format!("the ClusterRoleBinding {name} is missing"),
+    };
+    Some(Finding::new(text).about(About::Binding))
+}
