@@ -12,7 +12,7 @@ pub(super) mod selection;
 mod survey;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -82,7 +82,11 @@ impl Knowledge {
     /// Calls [`Self::update`] for several clusters concurrently.
     pub(super) async fn update_all(&self, clusters: Vec<Vec<Known>>) -> Vec<Known> {
         let updates = clusters.into_iter().map(|entries| self.update(entries));
-        futures_util::future::join_all(updates).await.concat()
+        let mut entries = futures_util::future::join_all(updates).await.concat();
+        // An external etcd with a name of its own looks like a second cluster, until the records of both lead to each other.
+        let mut seen = BTreeSet::new();
+        entries.retain(|it| seen.insert((it.resource.clone(), it.id.clone())));
+        entries
     }
 
     /// Asks the hosts of one cluster what it consists of now, and saves the answer. A resource of which no host has a record stays as
