@@ -53,7 +53,8 @@ pub fn may_hold_secret(line: &str) -> bool {
     const WORDS: [&str; 6] =
         ["password", "passphrase", "secret", "token", "private key", "authorization"];
     let has_user = |rest: &str| rest.split(['/', ' ']).next().is_some_and(|it| it.contains('@'));
-    let line = line.to_lowercase();
+    // The cipher of Secrets has that word in its name.
+    let line = line.to_lowercase().replace("secretbox", "");
     WORDS.iter().any(|word| line.contains(word)) || line.split("://").skip(1).any(has_user)
 }
 

@@ -59,13 +59,12 @@ mod soak {
 
         configure(&on, ROTATION);
         let refused = "team/old-0, team/old-1, team/old-2, team/old-3: ValidatingAdmissionPolicy 'demand-labels'";
-        let applied = on.apply().prints(POSTPONED).prints(refused).never_prints("\"kind\"");
-        eprintln!("{}", applied.text);
+        on.apply().prints(POSTPONED).prints(refused).never_prints("\"kind\"");
         assert_encrypted(&on, "app-0", "k2");
         assert_encrypted(&on, "old-0", "k1");
         let shown = status(&on).succeeds().prints("not encrypted again").prints(objects::POLICY);
-        eprintln!("{}", shown.text);
-        eprintln!("{}", on.run(&["plan", "-detailed-exitcode"]).exits_with(2).text);
+        assert_eq!(shown.text.matches("not encrypted again").count(), 1, "{}", shown.text);
+        on.run(&["plan", "-detailed-exitcode"]).exits_with(2);
 
         kubectl.run(&format!("-n {NAMESPACE} label secrets --all --overwrite owner=team"));
         let webhooks = Webhooks::start("127.0.0.1");
@@ -102,6 +101,8 @@ mod soak {
         }
         assert_eq!(on.etcdctl(&["alarm", "list"], b""), b"");
         kubectl.run("create configmap still-writable");
+        // The file keeps the size that it had during the rotation.
+        on.subcommand(&["defragment", "--yes", "--cluster", "store"]).succeeds();
         status(&on).succeeds();
     }
 
@@ -112,7 +113,7 @@ mod soak {
         configure(&on, "");
         let kubectl = create(&on);
         let object = |kind: &str, spec| json!({ "apiVersion": "flowcontrol.apiserver.k8s.io/v1", "kind": kind, "metadata": { "name": "full" }, "spec": spec });
-        let limited = json!({ "nominalConcurrencyShares": 0, "borrowingLimitPercent": 0, "limitResponse": { "type": "Queue" } });
+        let limited = json!({ "nominalConcurrencyShares": 0, "borrowingLimitPercent": 0, "limitResponse": { "type": "Queue", "queuing": {} } });
         let rule = json!({
             "subjects": [{ "kind": "User", "user": { "name": "terraform-provider-ha" } }],
             "resourceRules": [{ "verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "namespaces": ["*"], "clusterScope": true }],
@@ -150,10 +151,10 @@ mod soak {
 
         let named = "cannot decrypt the Secret team/app-0";
         on.etcdctl(&["put", &key], &with_first_key);
-        eprintln!("{}", status(&on).fails().prints(named).text);
+        status(&on).fails().prints(named);
         let before = on.components("a");
         configure(&on, &format!("{ROTATION}\ntls_min_version = \"1.3\""));
-        eprintln!("{}", on.apply_fails().prints("A Secret cannot be decrypted").prints(named).text);
+        on.apply_fails().prints("none would become ready after a restart");
         assert_eq!(on.components("a"), before);
         configure(&on, "rotations = { encryption_key = 3 }");
         on.apply_until_clean();
@@ -161,7 +162,7 @@ mod soak {
 
         on.etcdctl(&["put", &key], b"k8s:enc:secretbox:v1:lost:0123456789");
         on.end("a");
-        eprintln!("{}", on.apply_fails().prints(named).never_prints("may hold a secret").text);
+        on.apply_fails().prints(named).never_prints("may hold a secret");
         status(&on).fails().prints(named).prints(&format!("etcdctl del {key}"));
         on.etcdctl(&["del", &key], b"");
         until("the API server is ready", || kubectl.try_run("get --raw /readyz").ok());

@@ -22,10 +22,11 @@ struct Item {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 struct Metadata {
     namespace: String,
     name: String,
+    resource_version: String,
     r#continue: String,
 }
 
@@ -41,7 +42,7 @@ pub(super) fn accepted(path: &str) -> &'static str {
 }
 
 impl Api {
-    /// Returns the namespace and name of every Secret.
+    /// Returns the namespace and name of every Secret, in the order of their last writes.
     ///
     /// # Errors
     /// A request fails, for example because a Secret cannot be decrypted.
@@ -56,17 +57,14 @@ impl Api {
             }
             let page: Page = serde_json::from_slice(&answer.text)
                 .map_err(|it| CallError::Broken(call(), it.into()))?;
-            all.extend(
-                page.items
-                    .into_iter()
-                    .flatten()
-                    .map(|it| (it.metadata.namespace, it.metadata.name)),
-            );
+            all.extend(page.items.into_iter().flatten().map(|it| it.metadata));
             token = page.metadata.r#continue;
             if token.is_empty() {
-                return Ok(all);
+                break;
             }
         }
+        all.sort_by_cached_key(|it| it.resource_version.parse::<u64>().ok());
+        Ok(all.into_iter().map(|it| (it.namespace, it.name)).collect())
     }
 
     /// Lets the server read all Secrets, without returning any. It answers from its cache, unless that is stuck at a Secret which it cannot

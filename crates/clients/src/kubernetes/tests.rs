@@ -1,3 +1,6 @@
+//! Tests of the client against a fake API server.
+#![expect(clippy::disallowed_methods, reason = "measures the paused clock")]
+
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 
@@ -195,7 +198,6 @@ async fn waits_for_answer_of_slow_server_but_not_for_its_probes() {
 }
 
 #[tokio::test(start_paused = true)]
-#[allow(clippy::disallowed_methods, reason = "measures the paused clock")]
 async fn ends_request_at_deadline() {
     let (api, _) = slow_api(Duration::from_mins(5), |_| (200, "{}".to_owned())).await;
     for (left, expected) in [(0, 10), (30, 30), (600, 65)] {

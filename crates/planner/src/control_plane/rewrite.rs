@@ -7,28 +7,34 @@ use std::fmt;
 
 use formats::size::Size;
 
+use crate::etcd::MAX_QUOTA;
 use crate::health::Space;
 
 /// The most that one Secret adds to the database: twice etcd's largest request, because the page that it joins is copied.
 const SECRET_BYTES: u64 = 3 << 20;
-/// The share of the quota that the data may reach. The rest is for the cluster's own writes, and keeps the health check quiet.
+/// The share of the quota that the data may reach. The rest is for the cluster's own writes.
 const DATA_PERCENT: u64 = 75;
 /// The share of the quota that the file may reach. A file with free pages still grows if none of its gaps is large enough.
 const FILE_PERCENT: u64 = 95;
 /// The number of refused Secrets that a message names. The log of the apply has all.
 const MAX_LISTED: usize = 100;
 
-/// Returns the number of Secrets that can be written without coming close to the quota, whatever their size.
-pub fn secrets_that_fit(space: Space) -> u64 {
+/// Returns the number of Secrets that can be written without coming close to the quota, whatever their size. `live` is the size of the
+/// data without the previous versions that the rewrite has left.
+pub fn secrets_that_fit(space: Space, live: u64) -> u64 {
+    let file_limit = space.quota / 100 * FILE_PERCENT;
     let for_data = (space.quota / 100 * DATA_PERCENT).saturating_sub(space.in_use);
-    let for_file = (space.quota / 100 * FILE_PERCENT).saturating_sub(space.file);
-    for_data.min(for_file) / SECRET_BYTES
+    let for_file = file_limit.saturating_sub(space.file);
+    // A compaction copies each page from which it removes a previous version, before it frees any. So those versions count twice.
+    let previous_versions = space.in_use.saturating_sub(live);
+    let for_compaction = file_limit.saturating_sub(space.in_use + previous_versions) / 2;
+    for_data.min(for_file).min(for_compaction) / SECRET_BYTES
 }
 
-/// Returns a quota, in whole MiB, that has room for a second version of all data.
+/// Returns a quota, in whole MiB, that has room for a second version of all data and for its compaction.
 fn sufficient_quota(space: Space) -> u64 {
-    let needed = space.file + space.in_use + SECRET_BYTES;
-    (needed.div_ceil(DATA_PERCENT) * 100).next_multiple_of(1 << 20)
+    let needed = space.file + 2 * (space.in_use + 2 * SECRET_BYTES);
+    (needed.div_ceil(FILE_PERCENT) * 100).next_multiple_of(1 << 20)
 }
 
 /// The reason why a rewrite ends before it has tried every Secret.
@@ -108,12 +114,12 @@ impl fmt::Display for Interruption {
         match self {
             Self::NoRoom(space) => write!(
                 f,
-                "More writes could fill etcd: its database has {}, of which {} are in use, and its quota is {}. With \
-                `quota_backend_bytes = {}`, all Secrets fit.",
+                "More writes could fill etcd: its database has {}, of which {} are in use, and its quota is {}. Raise \
+                `quota_backend_bytes` to {}.",
                 Size(space.file),
                 Size(space.in_use),
                 Size(space.quota),
-                sufficient_quota(*space)
+                sufficient_quota(*space).min(MAX_QUOTA)
             ),
             Self::SpaceUnknown(cause) => {
                 write!(f, "No member of etcd reported how much room it has: {cause}.")
@@ -145,16 +151,18 @@ mod tests {
 
     #[test]
     fn leaves_room_for_other_writers() {
-        // The file, its part in use and the quota in MiB, and the number of Secrets that fit.
-        for (file, in_use, quota, expected) in [
-            (74, 74, 128, 7),
-            (94, 94, 128, 0),
-            (110, 20, 128, 3),
-            (120, 20, 128, 0),
-            (200, 200, 128, 0),
-        ] {
-            let space = Space { file: file * MIB, in_use: in_use * MIB, quota: quota * MIB };
-            assert_eq!(secrets_that_fit(space), expected, "{space:?}");
+        // The file, its part in use and the live data in MiB, and the number of Secrets that fit below a quota of 128 MiB.
+        let cases = [
+            (74, 74, 74, 7),
+            (94, 94, 74, 0),
+            (110, 20, 20, 3),
+            (120, 20, 20, 0),
+            (200, 200, 200, 0),
+            (80, 80, 40, 0),
+        ];
+        for (file, in_use, live, expected) in cases {
+            let space = Space { file: file * MIB, in_use: in_use * MIB, quota: 128 * MIB };
+            assert_eq!(secrets_that_fit(space, live * MIB), expected, "{space:?}");
         }
     }
 
@@ -164,7 +172,7 @@ mod tests {
             let before = Space { file: in_use + free, in_use, quota: 0 };
             let quota = sufficient_quota(before);
             let after = Space { file: before.file + in_use, in_use: 2 * in_use, quota };
-            prop_assert!(0 < secrets_that_fit(after));
+            prop_assert!(0 < secrets_that_fit(after, in_use));
         }
     }
 

@@ -1,6 +1,7 @@
 //! The rewrite of all Secrets with the current key. It goes past the Secrets that Kubernetes refuses, and pauses below etcd's quota.
 #![expect(clippy::disallowed_methods, reason = "measures its pauses")]
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use clients::kubernetes::{Api, CallError};
@@ -8,7 +9,7 @@ use futures_util::future::join_all;
 use host::HostError;
 use planner::control_plane::Component;
 use planner::control_plane::rewrite::{Interruption, LeftSecrets, secrets_that_fit};
-use planner::health::CommonCause;
+use planner::health::{CommonCause, Space};
 use planner::name::Name;
 use tokio::time::{Instant, sleep};
 
@@ -41,11 +42,14 @@ struct Rewrite<'a> {
     through: FleetKey,
     /// The time at which the rewrite ends, so that the rest of the run still fits into its timeout.
     by: Option<Instant>,
-    /// The namespace and name of each Secret that is neither written nor refused.
-    pending: Vec<(String, String)>,
+    /// The namespace and name of each Secret that is neither written nor refused, oldest first. That is their order in etcd's file, so a
+    /// compaction frees whole pages.
+    pending: VecDeque<(String, String)>,
     left: LeftSecrets,
     /// The number of Secrets that may be written before etcd is measured again.
     allowance: usize,
+    /// The least data that a measurement has found in etcd. The rest counts as previous versions of Secrets.
+    least_in_use: u64,
     has_written: bool,
     /// The time spent on batches since the last write that succeeded.
     stalled: Duration,
@@ -66,9 +70,10 @@ impl ControlPlane<'_> {
             control_plane: self,
             through: FleetKey::current(through),
             by: self.run.as_ref().map(|run| now + run.by.saturating_duration_since(now) * 3 / 4),
-            pending: Vec::new(),
+            pending: VecDeque::new(),
             left: LeftSecrets::default(),
             allowance: 0,
+            least_in_use: u64::MAX,
             has_written: false,
             stalled: Duration::ZERO,
             delay: Duration::ZERO,
@@ -111,7 +116,7 @@ impl Rewrite<'_> {
                 Err(CallError::Broken(..)) if began.elapsed() < STALL_LIMIT => {
                     sleep(RETRY_PAUSE).await;
                 }
-                listed => return Ok(listed.map(|all| self.pending = all)),
+                listed => return Ok(listed.map(|all| self.pending = all.into())),
             }
         }
     }
@@ -163,10 +168,13 @@ impl Rewrite<'_> {
     async fn look_for_room(&mut self) -> Result<(), Interruption> {
         let ControlPlane { etcd, run_config, .. } = self.control_plane;
         let (spaces, errors) = etcd_client::spaces(etcd, &run_config.etcd).await;
-        let fullest = spaces.into_values().min_by_key(|it| secrets_that_fit(*it));
+        let in_use = spaces.values().map(|it| it.in_use).max();
+        self.least_in_use = self.least_in_use.min(in_use.unwrap_or(u64::MAX));
+        let fitting_in = |space: &Space| secrets_that_fit(*space, self.least_in_use);
+        let fullest = spaces.into_values().min_by_key(fitting_in);
         let space =
             fullest.ok_or_else(|| Interruption::SpaceUnknown(CommonCause::clauses(&errors)))?;
-        let fitting = usize::try_from(secrets_that_fit(space)).unwrap_or(usize::MAX);
+        let fitting = usize::try_from(fitting_in(&space)).unwrap_or(usize::MAX);
         self.allowance = fitting.min(MAX_UNMEASURED);
         if 0 < self.allowance {
             self.paused_since = None;
@@ -199,7 +207,7 @@ impl Rewrite<'_> {
     async fn write_batch(&mut self, api: &Api) -> Option<CallError> {
         let size = BATCH.min(self.allowance).min(self.pending.len());
         self.allowance -= size;
-        let batch = self.pending.split_off(self.pending.len() - size);
+        let batch: Vec<_> = self.pending.drain(..size).collect();
         let began = Instant::now();
         let results =
             join_all(batch.iter().map(|(namespace, name)| api.rewrite_secret(namespace, name)))
@@ -225,7 +233,7 @@ impl Rewrite<'_> {
                 );
                 self.left.refuse(&namespace, &name, message);
             } else {
-                self.pending.push((namespace, name));
+                self.pending.push_back((namespace, name));
                 last_error = Some(error);
             }
         }

@@ -1,4 +1,5 @@
 //! Applies in a cluster whose users have webhooks, large Secrets and heavy clients.
+#![expect(clippy::disallowed_methods, reason = "reads the paused clock")]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,7 +128,11 @@ async fn names_quota_that_rewrite_needs() {
     let (machines, mut engine) = with_secrets(&plain("a1"), 1).await;
     machines.programs().tenants.other_bytes = 1600 * MIB;
     engine.apply(&machines, Some(&rotated("a1"))).await.unwrap();
-    assert!(engine.warnings.contains("`quota_backend_bytes = 4478468096`"), "{}", engine.warnings);
+    assert!(
+        engine.warnings.contains("Raise `quota_backend_bytes` to 5312086016"),
+        "{}",
+        engine.warnings
+    );
     assert!(machines.programs().tenants.rewritten.is_empty());
 }
 

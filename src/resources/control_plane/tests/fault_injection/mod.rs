@@ -8,7 +8,6 @@ mod forecasts;
 mod foreign;
 mod instances;
 mod issuers;
-#[allow(clippy::disallowed_methods, reason = "reads the paused clock")]
 mod lived_in;
 mod members;
 mod network;
