@@ -40,8 +40,8 @@ model! {
         controller_manager_leader: Value<String> = computed(),
         /// Leader of the schedulers, as `<hostname>_<id>`. Null if there is no leader.
         scheduler_leader: Value<String> = computed(),
-        /// Nodes and pods that have been running since before the new CA was added, such as `pod default/web-0`. Clients outside the
-        /// cluster cannot be detected. Null unless two CAs are trusted.
+        /// ConfigMaps that lack the new CA, such as `configmap kube-system/kube-proxy`, and the nodes and pods that have started without
+        /// it, such as `pod default/web-0`. Clients outside the cluster cannot be detected. Null unless two CAs are trusted.
         previous_ca_users: Value<Vec<String>> = computed(),
     }
 }

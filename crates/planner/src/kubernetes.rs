@@ -48,6 +48,7 @@ api_types! {
         pub labels: BTreeMap<String, String>,
         pub annotations: BTreeMap<String, String>,
         pub owner_references: Vec<OwnerReference>,
+        pub finalizers: Vec<String>,
         pub managed_fields: Vec<ManagedFields>,
     }
 
@@ -62,6 +63,10 @@ api_types! {
     pub struct ManagedFields {
         /// Time of the client's last change.
         pub time: String,
+        /// The name of the client.
+        pub manager: String,
+        /// The tree of the fields that the client was the last to change, with keys such as `f:spec`.
+        pub fields_v1: serde_json::Value,
     }
 
     /// A ConfigMap. An object of another kind can be read as one for its metadata.

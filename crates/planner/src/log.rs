@@ -58,7 +58,8 @@ pub fn may_hold_secret(line: &str) -> bool {
     WORDS.iter().any(|word| line.contains(word)) || line.split("://").skip(1).any(has_user)
 }
 
-fn quotable(line: &str) -> String {
+/// Shortens a line, or replaces it by a note if it may hold a secret.
+pub(crate) fn quotable(line: &str) -> String {
     if may_hold_secret(line) {
         return "(not shown: the line may hold a secret)".to_owned();
     }

@@ -9,19 +9,21 @@ use futures_util::future::try_join_all;
 use host::HostError;
 use planner::kubernetes::ConfigMap;
 use planner::node_pool::node::{Drainer, Node, Registration};
-use planner::node_pool::objects::{self, Change, Object};
+use planner::node_pool::objects::ca_users::CaCopies;
+use planner::node_pool::objects::{self, Change, Edit, Object};
+use planner::node_pool::postponement::Refused;
 use planner::node_pool::{
     AddonVersions, Cluster, ClusterSettings, HostSettings, NodeFacts, Progress, addons,
 };
-use serde_json::{Value, json};
+use serde::Deserialize as _;
+use serde_json::Value;
 
+use super::writes::{WriteError, Written, delete, refusal, send, update_node, write};
 use super::{HostObservation, RunConfig};
 use crate::drivers::control_plane::Session;
 use crate::engine::FleetKey;
 
 pub(super) const NODES: &str = "/api/v1/nodes";
-/// Maximum number of retries after an update conflict. Kubelets and controllers also write Node objects, especially new ones.
-const MAX_CONFLICTS: usize = 10;
 
 /// One observation of the cluster through the Kubernetes API.
 #[derive(Debug)]
@@ -36,20 +38,8 @@ impl ClusterView {
     pub(super) async fn observe(config: &RunConfig, leaves: bool) -> Result<Self, HostError> {
         let session = &config.session;
         let settings = if leaves { session.settings().await?.0 } else { settings(session).await? };
-        let mut wanted = objects::for_kubelets();
-        let [proxy, dns] = AddonVersions::PATHS.map(|it| session.get(it));
-        let versions =
-            AddonVersions::new(&settings, &config.addons, tokio::try_join!(proxy, dns)?.into());
-        let addons = addons(
-            &settings,
-            &config.registration.pool,
-            (&config.settings.registry, &versions),
-            config.has_proxy,
-            config.has_dns,
-        );
-        wanted.extend(addons.into_iter().map(|it| it.formerly_owned(&config.former_names)));
         let (mut nodes, changes) =
-            tokio::try_join!(nodes(session), changes(session, wanted, leaves))?;
+            tokio::try_join!(nodes(session), object_changes(config, &settings, leaves))?;
         nodes.sort_unstable_by(|a, b| a.name().cmp(b.name()));
         Ok(Self { settings, nodes, changes })
     }
@@ -68,6 +58,13 @@ impl ClusterView {
         nodes.map(Node::name).filter(|it| config.registration.nodes.contains_key(*it))
     }
 
+    /// Returns the names of the removed nodes whose Node objects must still be deleted.
+    pub(super) fn undeleted<'a>(&'a self, config: &'a RunConfig) -> impl Iterator<Item = &'a str> {
+        let removed =
+            config.undeleted.iter().filter(|it| !config.registration.nodes.contains_key(*it));
+        removed.map(|it| self.node(it)).filter(|it| has_pool_label(it, config)).map(Node::name)
+    }
+
     pub(super) fn facts(
         &self,
         config: &RunConfig,
@@ -80,9 +77,7 @@ impl ClusterView {
             // A kubelet recreates a deleted Node object without the pool label, so also recognise nodes by their machine ID.
             let is_on_own_host = || node.machine().is_some_and(|it| machines.contains(&it));
             NodeFacts {
-                is_ours: node.pool() == Some(&config.registration.pool)
-                    || has_former_name(node, config)
-                    || is_on_own_host(),
+                is_ours: has_pool_label(node, config) || is_on_own_host(),
                 machine: node.machine(),
                 matches_spec: layouts
                     .get(node.name())
@@ -92,7 +87,8 @@ impl ClusterView {
                 cordon: node.cordon(Drainer::Pool),
             }
         };
-        let is_done = self.changes.is_empty() && self.mislabelled(config).next().is_none();
+        let is_done = self.changes.is_empty()
+            && self.mislabelled(config).chain(self.undeleted(config)).next().is_none();
         Cluster {
             version: self.settings.version,
             emulated: self.settings.emulated,
@@ -105,6 +101,10 @@ impl ClusterView {
                 .collect(),
         }
     }
+}
+
+fn has_pool_label(node: &Node, config: &RunConfig) -> bool {
+    node.pool() == Some(&config.registration.pool) || has_former_name(node, config)
 }
 
 fn has_former_name(node: &Node, config: &RunConfig) -> bool {
@@ -130,41 +130,78 @@ pub(super) async fn node(session: &Session, name: &str) -> Result<Node, HostErro
     Ok(session.get::<Node>(&format!("{NODES}/{name}")).await?.unwrap_or_default())
 }
 
+/// Reads the ConfigMaps from which pods get the cluster's CA.
+///
+/// # Errors
+/// No API server answers.
+pub async fn ca_copies(session: &Session) -> Result<CaCopies, HostError> {
+    let (path, selector) = CaCopies::ROOTS;
+    let (kube_proxy, roots) =
+        tokio::try_join!(session.get(CaCopies::KUBE_PROXY), session.list(path, selector))?;
+    Ok(CaCopies { kube_proxy, roots })
+}
+
 /// Creates a Node object, or updates its labels, taints and provider ID.
 pub(super) async fn register(
     session: &Session,
     spec: &Registration,
     name: &str,
     address: IpAddr,
-) -> Result<(), HostError> {
+) -> Written {
     if !node(session, name).await?.exists() {
-        match session.try_request(Request::Create(&spec.new_node(name, address)), NODES).await {
+        match send(session, Request::Create(&spec.new_node(name, address)), NODES).await {
             // The session repeats a request whose answer was lost, so the object may exist by now.
-            Err(error) if error.status() != Some(409) => return Err(session.explain(error)),
+            Err(error) if error.status() != Some(409) => {
+                let what = format!("create the Node object of {name}");
+                return Err(WriteError::of(session, &what, error));
+            }
             _ => {}
         }
     }
-    update_node(session, name, |it| it.register(spec, address)).await
+    let what = format!("set the labels and taints of {name}");
+    update_node(session, name, &what, |it| it.register(spec, address)).await?;
+    if node(session, name).await?.register(spec, address).is_some() {
+        return Err(WriteError::refused(
+            &what,
+            "a mutating webhook or a controller changes them back",
+        ));
+    }
+    Ok(())
 }
 
-/// Reads a Node object and applies the patch that `patch` computes from it, if any. Retries after a conflict.
-pub(in crate::drivers) async fn update_node(
-    session: &Session,
-    name: &str,
-    patch: impl Fn(&Node) -> Option<Value>,
-) -> Result<(), HostError> {
-    let mut conflicts = 0;
-    loop {
-        let node = node(session, name).await?;
-        let Some(mut patch) = patch(&node).filter(|_| node.exists()) else { return Ok(()) };
-        patch["metadata"]["resourceVersion"] = node.metadata.resource_version.into();
-        match session.try_request(Request::Patch(&patch), &format!("{NODES}/{name}")).await {
-            Err(error) if error.status() == Some(409) && conflicts < MAX_CONFLICTS => {
-                conflicts += 1;
-            }
-            done => return done.map(drop).map_err(|it| session.explain(it)),
-        }
-    }
+/// Returns the manual edits that an apply would meet. `foresee` adds the planned changes of the control plane to its settings.
+///
+/// # Errors
+/// No API server answers.
+pub async fn edits(
+    config: &RunConfig,
+    foresee: impl FnOnce(&mut ClusterSettings),
+) -> Result<Vec<Edit>, HostError> {
+    let (mut settings, _) = config.session.settings().await?;
+    foresee(&mut settings);
+    let changes = object_changes(config, &settings, false).await?;
+    Ok(changes.into_iter().filter_map(|(object, _)| object.edit).collect())
+}
+
+/// Returns the changes that the objects for kubelets and the add-ons need.
+async fn object_changes(
+    config: &RunConfig,
+    settings: &ClusterSettings,
+    leaves: bool,
+) -> Result<Vec<(Object, Change)>, HostError> {
+    let [proxy, dns] = AddonVersions::PATHS.map(|it| config.session.get(it));
+    let versions =
+        AddonVersions::new(settings, &config.addons, tokio::try_join!(proxy, dns)?.into());
+    let addons = addons(
+        settings,
+        &config.registration.pool,
+        (&config.settings.registry, &versions),
+        config.has_proxy,
+        config.has_dns,
+    );
+    let mut wanted = objects::for_kubelets();
+    wanted.extend(addons.into_iter().map(|it| it.formerly_owned(&config.former_names)));
+    changes(&config.session, wanted, leaves).await
 }
 
 pub(super) async fn changes(
@@ -172,35 +209,49 @@ pub(super) async fn changes(
     wanted: Vec<Object>,
     leaves: bool,
 ) -> Result<Vec<(Object, Change)>, HostError> {
-    let found = try_join_all(wanted.iter().map(|it| session.get::<ConfigMap>(&it.path))).await?;
-    Ok(wanted
-        .into_iter()
-        .zip(found)
-        .filter_map(|(it, found)| {
-            let change = it.change(found.as_ref(), leaves)?;
-            Some((it.keeping_edits(&found.unwrap_or_default()), change))
-        })
-        .collect())
+    let found = try_join_all(wanted.iter().map(|it| session.get::<Value>(&it.path))).await?;
+    let mut changes = Vec::new();
+    for (object, found) in wanted.into_iter().zip(found) {
+        let typed = found.as_ref().map(ConfigMap::deserialize).transpose();
+        let typed =
+            typed.map_err(|it| session.failed(&format!("read {}", object.path), it.to_string()))?;
+        match (object.change(typed.as_ref(), leaves), found.zip(typed)) {
+            (Some(Change::Apply), Some((found, typed))) => {
+                changes.push((object.merged_with(&found, &typed), Change::Apply));
+            }
+            (Some(change), _) => changes.push((object, change)),
+            (None, _) => {}
+        }
+    }
+    Ok(changes)
 }
 
+/// Makes the changes, and returns those that Kubernetes has refused. A workload waits for its ConfigMap.
 pub(super) async fn apply(
     session: &Session,
     changes: &[(Object, Change)],
-) -> Result<(), HostError> {
-    let (options, release) = (json!({}), objects::release());
+) -> Result<Vec<Refused>, HostError> {
+    let mut refused: Vec<(&str, Refused)> = Vec::new();
     for (object, change) in changes {
-        let rename = object.rename();
-        let request = match change {
-            Change::Rename => Request::Patch(&rename),
-            Change::Apply => Request::Apply(&object.body),
-            Change::Delete => Request::Delete(&options),
-            Change::Release => Request::Patch(&release),
-        };
-        // Retry once: if two pools create the same Service at the same time, one is told that the cluster IP is taken.
-        if session.request(request, &object.path).await.is_err() {
-            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-            session.request(request, &object.path).await?;
+        let lacks_config = refused.iter().any(|it| Some(it.0) == object.config.as_deref());
+        if lacks_config && *change == Change::Apply {
+            continue;
         }
+        let written = change_object(session, object, *change).await;
+        refused.extend(refusal(written)?.map(|it| (object.path.as_str(), it)));
     }
-    Ok(())
+    Ok(refused.into_iter().map(|it| it.1).collect())
+}
+
+async fn change_object(session: &Session, object: &Object, change: Change) -> Written {
+    let (rename, release) = (object.rename(), objects::release());
+    let (verb, request) = match change {
+        Change::Apply => ("apply", Request::Apply(&object.body)),
+        Change::Rename => ("annotate", Request::Patch(&rename)),
+        Change::Release => ("release", Request::Patch(&release)),
+        Change::Delete => {
+            return delete(session, &object.path, &format!("delete the {}", object.title())).await;
+        }
+    };
+    write(session, request, &object.path, &format!("{verb} the {}", object.title())).await
 }

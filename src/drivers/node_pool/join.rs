@@ -41,7 +41,9 @@ pub async fn create_join_token(
 
     let mut changes = changes(session, objects::for_kubeadm(&cluster), false).await?;
     changes.push((objects::token(id, secret, &expires), Change::Apply));
-    apply(session, &changes).await?;
+    if let Some(refused) = apply(session, &changes).await?.into_iter().next() {
+        return Err(session.failed(&refused.write, refused.cause));
+    }
     let token = format!("{id}.{secret}");
     let discovery_file =
         objects::kubeconfig(&cluster, Some(&json!({ "token": token }))).to_string();

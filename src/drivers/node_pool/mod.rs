@@ -1,13 +1,15 @@
 //! Observation of a node pool's hosts and Kubernetes objects, and execution of the node pool planner's steps.
 
+mod backlog;
 mod checks;
 mod cluster;
 mod join;
 mod observe;
 mod perform;
+mod progress;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use host::HostError;
 use planner::Next;
@@ -18,23 +20,23 @@ use planner::name::Name;
 use planner::node_pool::WantedAddons;
 pub use planner::node_pool::eviction::DrainPolicy;
 use planner::node_pool::node::Registration;
+use planner::node_pool::postponement::Postponed;
 use planner::node_pool::{
-    Desired, Health, HostSettings, Observed, Refusal, Sandbox, Settings, Step, leave, next,
+    Desired, Facts, Health, HostSettings, Observed, Refusal, Sandbox, Settings, Step, leave, next,
 };
-use tokio::time::Instant;
 
 pub(super) use self::checks::health::check;
 pub use self::checks::network;
 pub use self::checks::sandbox::missing_image_warning;
 use self::cluster::ClusterView;
-pub use self::cluster::nodes;
-pub(super) use self::cluster::update_node;
+pub use self::cluster::{ca_copies, edits, nodes};
 pub use self::join::{JoinCredentials, create_join_token};
 pub use self::observe::HostObservation;
 pub use self::observe::records::pool_records;
-pub(super) use self::perform::drain::drain;
+pub(super) use self::perform::drain::{drain, uncordon, verified_cordon};
 pub use self::perform::endpoint::clients_of;
 pub use self::perform::preinstall;
+use self::progress::Start;
 use super::control_plane::Session;
 use super::programs::Programs;
 use super::{OwnedResource, seen, split_answers};
@@ -46,10 +48,6 @@ pub const KIND: &str = "node_pool";
 pub(super) const KUBELET: &str = "kubelet.service";
 pub(super) const UNITS: [&str; 3] = [RUNTIME, KUBELET, planner::node_pool::api_proxy::UNIT];
 
-/// Maximum time for a kubelet to become ready, including the time to pull the images of a network add-on.
-const START_TIMEOUT: Duration = Duration::from_mins(5);
-/// Number of restarts after which a kubelet counts as failed, usually because it rejects its configuration.
-const MAX_RESTARTS: u32 = 5;
 /// Number of log lines in an error message.
 const LOG_LINES: u32 = 12;
 /// Number of log lines that cover a start of containerd.
@@ -68,6 +66,8 @@ pub struct RunConfig {
     pub registration: Registration,
     /// The other names of the pool that its Kubernetes objects may still have, during or after a change of `name`.
     pub former_names: BTreeSet<String>,
+    /// The removed nodes whose Node objects Kubernetes has refused to delete.
+    pub undeleted: BTreeSet<String>,
     /// Distribution packages to install. `None` selects the default packages.
     pub packages: Option<Vec<String>>,
     /// Digests of the image archives, by their paths on the machine that runs Terraform.
@@ -104,8 +104,13 @@ pub struct Pool<'a> {
     run: &'a Run,
     observations: BTreeMap<FleetKey, HostObservation>,
     cluster: Option<ClusterView>,
-    /// Start time of each kubelet that this run has started.
-    started: BTreeMap<Name, Instant>,
+    /// The kubelets that this run has started.
+    started: BTreeMap<Name, Start>,
+    /// The hosts on which this run has tried to resume the stopped services.
+    resumed: BTreeSet<FleetKey>,
+    /// The nodes that this run has drained.
+    drained: BTreeSet<Name>,
+    postponed: Vec<Postponed>,
     /// Result of each host's sandbox test, unless this run has restarted its runtime since.
     sandboxes: BTreeMap<FleetKey, Sandbox>,
 }
@@ -128,6 +133,9 @@ impl<'a> Pool<'a> {
             observations: BTreeMap::new(),
             cluster: None,
             started: BTreeMap::new(),
+            resumed: BTreeSet::new(),
+            drained: BTreeSet::new(),
+            postponed: Vec::new(),
             sandboxes: BTreeMap::new(),
         }
     }
@@ -145,25 +153,14 @@ impl<'a> Pool<'a> {
         self.observations = seen(answers.await);
     }
 
-    async fn update_started_health(&mut self) {
-        for (name, since) in self.started.clone() {
-            let key = name.as_str();
-            let Some(it) = self.observations.get(key) else { continue };
-            let Some(trouble) = it.trouble.clone() else { continue };
-            let health = if since.elapsed() < START_TIMEOUT && it.restarts < MAX_RESTARTS {
-                Health::Starting
-            } else {
-                let is_runtime_down = !it.runtime_runs;
-                let mut log = self.log_excerpt(&key.into(), KUBELET).await;
-                if is_runtime_down || blames_runtime(&trouble) || blames_runtime(&log) {
-                    log = format!("{log}\n{}", self.runtime_errors(&key.into()).await);
-                }
-                Health::Failed(format!("{trouble}. {log}"))
-            };
-            if let Some(it) = self.observations.get_mut(key) {
-                it.facts.health = health;
-            }
-        }
+    /// Returns the facts of a host that has answered.
+    fn facts(&self, key: &FleetKey) -> Option<Facts> {
+        let seen = self.observations.get(key)?;
+        Some(Facts {
+            is_stopped: seen.facts.is_stopped && !self.resumed.contains(key),
+            needs_note: seen.backlog.refusals != self.note_for(key),
+            ..seen.facts.clone()
+        })
     }
 
     /// Appends to the log message of a wait why each starting node is not Ready.
@@ -239,11 +236,13 @@ impl World for Pool<'_> {
             .cluster
             .as_ref()
             .map(|it| it.facts(&self.config, &self.layouts, &self.observations));
-        let mut observed = Observed { cluster, ..Observed::default() };
+        let postponed = self.postponed.clone();
+        let mut observed = Observed { cluster, postponed, ..Observed::default() };
         for (key, layout) in &self.layouts {
             let map = if key.is_former() { &mut observed.former } else { &mut observed.hosts };
-            map.insert(layout.name.clone(), self.observations.get(key).map(|it| it.facts.clone()));
+            map.insert(layout.name.clone(), self.facts(key));
         }
+        self.verify_drains(&mut observed).await;
         Ok(observed)
     }
 
@@ -310,6 +309,11 @@ pub async fn read(
         .iter()
         .map(|it| Finding::new(format!("{} is missing or outdated", it.0.title())));
     drift.extend(objects);
+    let undeleted = cluster.undeleted(config);
+    drift.extend(
+        undeleted
+            .map(|it| Finding::new(format!("the removed node {it} still has its Node object"))),
+    );
     Ok(Report { observations, unreachable, drift, troubles: by_spelling(troubles), free_ranges })
 }
 

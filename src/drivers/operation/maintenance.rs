@@ -1,7 +1,7 @@
 //! Rolling maintenance of hosts: observation of the hosts and their cluster, and execution of the maintenance planner's steps.
 #![expect(clippy::disallowed_methods, reason = "waits for hosts by the clock")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use formats::service::render_command;
@@ -101,6 +101,8 @@ pub struct Maintenance<'a> {
     run: &'a Run,
     observations: BTreeMap<String, HostObservation>,
     nodes: Nodes,
+    /// The hosts whose nodes this run has drained.
+    drained: BTreeSet<String>,
     healthy_by: Instant,
 }
 
@@ -119,6 +121,7 @@ impl<'a> Maintenance<'a> {
             run,
             observations: BTreeMap::new(),
             nodes: Nodes::default(),
+            drained: BTreeSet::new(),
             healthy_by: Instant::now() + FIRST_LIMIT,
         }
     }
@@ -309,13 +312,15 @@ impl World for Maintenance<'_> {
         } else {
             Some(format!("{} cannot be checked", List(&unreachable.keys().collect::<Vec<_>>())))
         };
-        let facts = |key: &String| {
-            let seen = self.observations.get(key)?;
-            let node = self.nodes.on_machine(&seen.machine_id);
-            let cordon = node.map(|found| found.node.cordon(Drainer::Maintenance));
-            Some(Facts { name: key.clone(), phase: seen.phase, runs: seen.runs, cordon })
-        };
-        let hosts = request.order.iter().filter_map(facts).collect();
+        let mut hosts = Vec::new();
+        for key in &request.order {
+            let Some(seen) = self.observations.get(key) else { continue };
+            let mut cordon = None;
+            if let Some(node) = self.nodes.on_machine(&seen.machine_id) {
+                cordon = Some(node.cordon(Drainer::Maintenance, self.drained.contains(key)).await);
+            }
+            hosts.push(Facts { name: key.clone(), phase: seen.phase, runs: seen.runs, cordon });
+        }
         Ok(Observed { hosts, trouble, is_overdue: self.healthy_by < Instant::now() })
     }
 
@@ -339,12 +344,15 @@ impl World for Maintenance<'_> {
             (Action::Start, _) => start(&host, seen).await,
             (Action::Finish, node) => {
                 if let Some(node) = node {
-                    node.uncordon(Drainer::Maintenance).await?;
+                    node.uncordon(Drainer::Maintenance, request.drain, run).await?;
                 }
                 Note::Done { id: request.id.clone() }.put(&host, &claim()).await
             }
         });
         let performed = performed.await;
+        if *action == Action::Drain && performed.is_ok() {
+            self.drained.insert(key.clone());
+        }
         self.healthy_by = Instant::now() + RETURN_LIMIT;
         performed.map(drop)
     }

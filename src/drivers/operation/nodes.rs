@@ -1,5 +1,7 @@
 //! The Kubernetes nodes of a cluster, for the operations that drain them.
 
+use std::time::Duration;
+
 use host::HostError;
 use planner::node_pool::Cordon;
 use planner::node_pool::eviction::DrainPolicy;
@@ -7,8 +9,11 @@ use planner::node_pool::node::{Drainer, Node};
 
 use super::Cluster;
 use crate::drivers::control_plane::Session;
-use crate::drivers::node_pool::{drain, nodes, update_node};
+use crate::drivers::node_pool::{drain, nodes, uncordon, verified_cordon};
 use crate::engine::Run;
+
+/// Minimum time for which a refused uncordon is repeated. A resumption has no drain timeout.
+const MIN_UNCORDON_LIMIT: Duration = Duration::from_mins(1);
 
 /// The Node objects of all control planes whose API answers.
 #[derive(Debug, Default)]
@@ -69,11 +74,27 @@ impl FoundNode<'_> {
         policy: DrainPolicy,
         run: &Run,
     ) -> Result<(), HostError> {
-        drain(self.session, self.node.name(), by, policy, run).await
+        let drained = drain(self.session, self.node.name(), by, policy, run).await;
+        drained.map_err(|error| error.into_failure(self.session))
     }
 
-    pub(super) async fn uncordon(self, by: Drainer) -> Result<(), HostError> {
-        update_node(self.session, self.node.name(), |node| Some(node.set_cordon(by, Cordon::None)))
-            .await
+    /// Undoes the cordon of `by`. A refused write is repeated for the policy's timeout.
+    pub(super) async fn uncordon(
+        self,
+        by: Drainer,
+        policy: DrainPolicy,
+        run: &Run,
+    ) -> Result<(), HostError> {
+        let limit = policy.timeout.max(MIN_UNCORDON_LIMIT);
+        let uncordoned = uncordon(self.session, self.node.name(), by, limit, run).await;
+        uncordoned.map_err(|error| error.into_failure(self.session))
+    }
+
+    /// Returns the progress of the drain. Unless this run has drained the node, that is verified by its pods.
+    pub(super) async fn cordon(self, by: Drainer, is_drained_by_run: bool) -> Cordon {
+        if is_drained_by_run {
+            return self.node.cordon(by);
+        }
+        verified_cordon(self.session, self.node, by).await
     }
 }

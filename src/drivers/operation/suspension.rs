@@ -78,6 +78,8 @@ pub(super) struct Suspension<'a> {
     goal: Goal<'a>,
     run: &'a Run,
     latest: Option<Latest>,
+    /// The hosts whose nodes this run has drained.
+    drained: BTreeSet<String>,
     ready_by: Instant,
 }
 
@@ -103,6 +105,7 @@ impl<'a> Suspension<'a> {
             goal,
             run,
             latest: None,
+            drained: BTreeSet::new(),
             ready_by: Instant::now() + FIRST_PATIENCE,
         }
     }
@@ -159,7 +162,7 @@ impl<'a> Suspension<'a> {
             None => Presence::Dead,
         };
         let node = match latest.node(departure) {
-            Some(found) => Node::Known(found.node.cordon(DRAINER)),
+            Some(found) => Node::Known(found.cordon(DRAINER, self.drained.contains(key)).await),
             None if seen.is_some_and(|seen| seen.is_node) && !latest.nodes.has_api() => {
                 Node::Unknown
             }
@@ -338,12 +341,17 @@ impl World for Suspension<'_> {
             (Action::Mark(purpose), _) => self.mark(&latest, &departure, purpose).await,
             (Action::Unmark, _) => self.unmark(&latest, key).await,
             (Action::Drain, Some(node)) => node.drain(DRAINER, departure.drain, self.run).await,
-            (Action::Uncordon, Some(node)) => node.uncordon(DRAINER).await,
+            (Action::Uncordon, Some(node)) => {
+                node.uncordon(DRAINER, departure.drain, self.run).await
+            }
             (Action::Drain | Action::Uncordon, None) => Ok(()),
             (Action::Stop | Action::Enable | Action::Start, _) => {
                 self.change_services(&latest, key, *action).await
             }
         };
+        if *action == Action::Drain && performed.is_ok() {
+            self.drained.insert(key.clone());
+        }
         let patience =
             if matches!(self.goal, Goal::Back) { START_PATIENCE } else { FIRST_PATIENCE };
         self.ready_by = Instant::now() + patience;

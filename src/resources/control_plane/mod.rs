@@ -6,6 +6,8 @@ mod plan;
 mod spec;
 #[cfg(test)]
 pub(crate) mod tests;
+#[cfg(test)]
+pub(crate) use self::plan::ca_users::warning as previous_ca_warning;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

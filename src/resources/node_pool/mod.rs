@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+#[cfg(test)]
+pub(crate) use self::lifecycle::postponement;
 pub(crate) use self::model::{DrainModel, NodeHostModel};
 #[cfg(test)]
 pub(crate) use self::plan::other_pools::tests::sample as other_pool_error;
@@ -34,6 +36,9 @@ pub(crate) struct PrivateState {
     /// The names that unfinished updates were to give the pool. Some of its Kubernetes objects may already have one of them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     begun_names: BTreeSet<String>,
+    /// The removed nodes whose Node objects Kubernetes has refused to delete.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    undeleted: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

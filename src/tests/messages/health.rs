@@ -75,6 +75,7 @@ pub(super) fn all() -> Vec<String> {
         ("backend-monitor", Fault::Withholds(s("d"))),
         ("haproxy", Fault::NearlyFull(formats::balancer::Load { clients: 7200, limit: 8000 })),
         ("haproxy", Fault::RestartPending(s("/usr/lib/x86_64-linux-gnu/libc.so.6"))),
+        ("kubelet", Fault::RefusedWrites(s("cannot cordon c: failed calling webhook \"guard\""))),
         ("kubelet", sysctl("0", Some("/etc/sysctl.d/99-cis.conf"))),
         ("kubelet", sysctl("1", Some("/etc/sysctl.d/99-cis.conf"))),
     ];

@@ -69,7 +69,32 @@ pub(super) async fn all() -> Vec<String> {
         source: "its API server is not ready".into(),
     }));
     found.extend(host_warnings());
+    found.extend(cluster_warnings());
     listed(found)
+}
+
+fn cluster_warnings() -> Vec<Diagnostic> {
+    use planner::node_pool::Action;
+    use planner::node_pool::objects::Edit;
+    use planner::node_pool::postponement::{Postponed, Refused};
+
+    use crate::resources::control_plane::previous_ca_warning;
+    use crate::resources::node_pool::postponement::{destroy_warning, warning};
+
+    let cause = s("admission webhook \"guard.example.test\" denied the request");
+    let refused = Refused { write: s("delete the Node object of w1"), cause };
+    let postponed = [Postponed { action: Action::Delete, node: None, refused }];
+    let edits = [
+        Edit::KeptCorefile(vec![s("- cache 5"), s("+ cache 30")]),
+        Edit::Lost { object: s("ConfigMap kube-proxy"), fields: vec![s("config.conf")] },
+    ];
+    let edits = edits.iter().map(|it| Diagnostic::warning(it.title(), it.to_string()));
+    let previous_ca = previous_ca_warning(&[s("configmap shop/kube-root-ca.crt")]);
+    edits
+        .chain(warning(&postponed))
+        .chain(destroy_warning(&postponed))
+        .chain([previous_ca])
+        .collect()
 }
 
 fn host_warnings() -> Vec<tfplugin::diagnostics::Diagnostic> {
@@ -111,6 +136,10 @@ fn failed_applies() -> Vec<Diagnostic> {
         Refusal::NoSandboxOnNewNode(w1(), s("failed to start shim")),
         Refusal::ProviderId(w1(), s("hcloud://1")),
         Refusal::NoApiAtDestroy,
+        Refusal::Undrained(
+            vec![w1()],
+            vec![s("cannot cordon w1: failed calling webhook \"guard\"")],
+        ),
         Refusal::Unreachable(vec![w1()]),
         Refusal::UnreachableAtDestroy(vec![w1()]),
     ]);

@@ -6,6 +6,7 @@ mod account_issuers;
 mod ca_rotation;
 mod company;
 mod credentials;
+mod edits;
 mod foreign_snapshot;
 mod last_machine;
 mod lifecycle;

@@ -141,6 +141,8 @@ pub enum Fault {
     NearlyFull(formats::balancer::Load),
     /// A kernel setting of a node does not have the value that pods need, or will lose it.
     Sysctl(Overridden),
+    /// The last apply of a node pool has postponed work. The field describes the writes that Kubernetes has refused.
+    RefusedWrites(String),
 }
 
 impl Problem {
@@ -209,6 +211,7 @@ impl Fault {
                 | Self::SilentPeer { .. }
                 | Self::Withholds(_)
                 | Self::NearlyFull(_)
+                | Self::RefusedWrites(_)
                 | Self::Sysctl(Overridden { stops_traffic: false, .. })
         )
     }
@@ -235,6 +238,7 @@ impl Fault {
             Self::Unreached { peer, .. } => {
                 return format!("cannot reach {} {}", peer.role, peer.name);
             }
+            Self::RefusedWrites(_) => "has postponed work, because Kubernetes has refused writes",
             Self::NoQuorum => "has no quorum",
             Self::Lags => "lacks writes that another member has, and serves stale data",
             Self::NoRunc => "cannot start containers without runc",
@@ -280,6 +284,7 @@ impl Fault {
                 | Self::MissingProgram(_)
                 | Self::NoAnswer
                 | Self::NotReady(_)
+                | Self::RefusedWrites(_)
         )
     }
 
@@ -332,6 +337,7 @@ impl Fault {
                     .to_owned()
             }
             Self::Sysctl(it) => it.measurement(),
+            Self::RefusedWrites(writes) => writes.clone(),
             _ => return None,
         })
     }

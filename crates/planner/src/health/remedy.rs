@@ -83,6 +83,9 @@ impl Fault {
                 "Raise `max_connections` and apply. At the limit, HAProxy makes new clients wait, and Nginx turns them away.".to_owned()
             }
             Self::Sysctl(it) => it.advice(),
+            Self::RefusedWrites(_) => {
+                "Repair the webhook, or let the policy accept these writes. Then run `terraform apply`, which repeats them.".to_owned()
+            }
         }
     }
 }

@@ -2,13 +2,14 @@
 //!
 //! [`next`] and [`leave`] choose the next step, and [`predict`] simulates its effect. [`Settings`] renders the files of a host, [`node`]
 //! reads and patches Node objects, and [`objects`] defines the other Kubernetes objects that nodes need. [`eviction`] has the policy
-//! of a drain.
+//! of a drain, and [`postponement`] describes the writes that Kubernetes has refused.
 
 mod desired;
 mod files;
 pub mod objects;
 mod observed;
 mod phases;
+pub mod postponement;
 mod refusal;
 mod steps;
 #[cfg(test)]

@@ -62,6 +62,9 @@ pub enum Refusal {
     /// These hosts are unreachable, and their nodes are drained or have not joined yet.
     #[error("the apply cannot finish while these hosts are unreachable: {}. Start them, or remove them from `nodes`", List(.0))]
     Unreachable(Vec<Name>),
+    /// These nodes leave the pool, and refused writes have prevented their drains. The second field describes the refusals.
+    #[error("{} cannot be removed without a drain, and Kubernetes refuses writes: {}. Repair the webhook or correct the policy, and apply again", List(.0), .1.join("; "))]
+    Undrained(Vec<Name>, Vec<String>),
     /// A destroy cannot clean up these unreachable hosts, so their pods would keep running.
     #[error("these hosts are unreachable and were not cleaned up, so their pods may still be running: {}. Start them, or add them to `lost_hosts` and apply", List(.0))]
     UnreachableAtDestroy(Vec<Name>),
@@ -84,6 +87,7 @@ impl Refusal {
             Self::NameTaken(_) => "A node name is already in use",
             Self::ProviderId(..) => "A node's provider ID cannot change",
             Self::NoApiAtDestroy => "The nodes cannot be drained before the destroy",
+            Self::Undrained(..) => "Nodes cannot be drained before their removal",
             Self::SameMachine(..) => "Two nodes are the same machine",
             Self::NoPodRange(..) => "Too few pod address ranges are free",
             Self::NotReady(..) => "A node did not become ready",

@@ -65,6 +65,10 @@ pub enum Action {
     Register,
     /// Write the units and configuration files, then start or restart containerd and the kubelet. Containers keep running.
     Start,
+    /// Start a stopped kubelet and containerd with the files that they have, so that the node serves until its drain.
+    Resume,
+    /// Repeat the writes that Kubernetes has refused during a start or a switch.
+    CatchUp,
     /// Start and remove a pod sandbox. A sandbox that fails is a result for the next observation, and does not fail the step.
     TestSandbox,
     /// Cordon the node and evict its pods, respecting their disruption budgets.
@@ -78,6 +82,8 @@ pub enum Action {
     Clean,
     /// Delete the Node object.
     Delete,
+    /// Write the list of postponed work to the host.
+    Note,
     /// Write the applied configuration to the host record.
     Record,
 }
@@ -85,7 +91,7 @@ pub enum Action {
 impl crate::Step for Step {
     fn kind(&self) -> Kind {
         match self.action {
-            Action::Start | Action::Switch | Action::Drain => Kind::Restart,
+            Action::Start | Action::Resume | Action::Switch | Action::Drain => Kind::Restart,
             Action::StopPods | Action::Clean | Action::Delete => Kind::Remove,
             _ => Kind::Prepare,
         }
@@ -96,7 +102,7 @@ impl crate::Step for Step {
     }
 
     fn is_bookkeeping(&self) -> bool {
-        matches!(self.action, Action::TakeOwnership | Action::Record)
+        matches!(self.action, Action::TakeOwnership | Action::Note | Action::Record)
     }
 }
 
@@ -125,6 +131,9 @@ impl fmt::Display for Step {
             Action::ReleaseObjects => "release the add-ons, so that another pool can manage them",
             Action::Register => "set labels and taints on the Node object of ",
             Action::Start => "configure and start the kubelet on ",
+            Action::Resume => "start the stopped kubelet with its previous settings on ",
+            Action::CatchUp => "repeat the postponed writes for ",
+            Action::Note => "record the postponed work on ",
             Action::TestSandbox => "start a test sandbox on ",
             Action::Drain => "drain ",
             Action::Switch => "switch the kubelet to the new endpoint on ",
@@ -165,6 +174,9 @@ pub fn predict(observed: &mut Observed, Step { action, nodes, .. }: &Step) {
             (Action::ImportImages, Some(host), _) => host.lacks_images = false,
             (Action::Rewrite, Some(host), _) => host.needs_rewrite = false,
             (Action::Switch, Some(host), _) => host.needs_switch = false,
+            (Action::Resume, Some(host), _) => host.is_stopped = false,
+            (Action::CatchUp, Some(host), _) => host.has_backlog = false,
+            (Action::Note, Some(host), _) => host.needs_note = false,
             (Action::TestSandbox, Some(host), _) => host.sandbox = Sandbox::Started,
             (Action::Register, _, Some(node)) => node.matches_spec = true,
             (Action::Register, _, None) => {

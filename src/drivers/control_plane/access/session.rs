@@ -104,16 +104,7 @@ impl Session {
         Ok((settings, applied.certificates.and_then(|it| it.auto_renew) != Some(false)))
     }
 
-    /// Sends a request. Returns `None` if the object does not exist.
-    pub(crate) async fn request(
-        &self,
-        request: Request<'_>,
-        path: &str,
-    ) -> Result<Option<Value>, HostError> {
-        self.try_request(request, path).await.map_err(|it| self.explain(it))
-    }
-
-    /// Sends a request like [`Self::request`], but returns the raw error for callers that handle specific HTTP statuses.
+    /// Sends a request, and returns `None` if the object does not exist. [`Self::explain`] converts the error.
     pub(crate) async fn try_request(
         &self,
         request: Request<'_>,

@@ -6,10 +6,8 @@ use std::time::Duration;
 use clients::kubernetes::{Api, Credentials};
 use host::{Host, HostError};
 use planner::health::Unusable;
-use planner::kubernetes::{ConfigMap, Metadata, Pod};
-use planner::node_pool::node::{Node, STARTED_WITH};
+use planner::node_pool::objects::ca_users::CaCopies;
 use planner::pki::rotation::issuers;
-use sha256::{Sha256, hex};
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 
@@ -34,7 +32,7 @@ pub struct Report {
     pub controller_manager: Option<String>,
     /// The leader of the schedulers, as `<hostname>_<id>`.
     pub scheduler: Option<String>,
-    /// The nodes and pods that may not trust the new CA yet. `None` if no rotation is in progress or the API did not answer.
+    /// The ConfigMaps, nodes and pods that may not trust the new CA yet. `None` if no rotation is in progress or the API did not answer.
     pub previous_ca_users: Option<Vec<String>>,
 }
 
@@ -133,24 +131,18 @@ async fn expires(host: &Host, access: &Access) -> Option<OffsetDateTime> {
     first_expiry(host, &LEAVES.map(|(leaf, _)| format!("{directory}/pki/{leaf}.crt"))).await
 }
 
-/// Lists the nodes and running pods that were created before both CAs were published, except nodes that a pool has restarted with both
-/// CAs. API timestamps can be compared as strings.
+/// Lists the users of the previous CA inside the cluster. Returns `None` unless two CAs are trusted.
 async fn previous_ca_users(api: &Api, access: &Access) -> Option<Vec<String>> {
-    issuers(&access.ca).get(1)?;
-    let path = "/api/v1/namespaces/kube-system/configmaps/kube-root-ca.crt";
-    let roots: ConfigMap = api.get(path).await.ok()??;
-    let since = roots.metadata.last_change()?;
-    let is_older = |it: &Metadata| it.creation_timestamp.as_str() < since;
-    let both = hex(&Sha256::digest(access.trusted()));
-    let nodes: Vec<Node> = api.list("/api/v1/nodes", "").await.ok()?;
-    let pods: Vec<Pod> = api.list("/api/v1/pods", "status.phase=Running").await.ok()?;
-    let nodes = nodes
-        .iter()
-        .filter(|it| it.annotation(STARTED_WITH) != both && is_older(&it.metadata))
-        .map(|it| format!("node {}", it.name()));
-    let pods =
-        pods.iter().filter(|it| is_older(&it.metadata)).map(|it| format!("pod {}", it.title()));
-    Some(nodes.chain(pods).collect())
+    let trusted = issuers(&access.ca);
+    trusted.get(1)?;
+    let (path, selector) = CaCopies::ROOTS;
+    let copies = CaCopies {
+        kube_proxy: api.get(CaCopies::KUBE_PROXY).await.ok()?,
+        roots: api.list(path, selector).await.ok()?,
+    };
+    let nodes = api.list("/api/v1/nodes", "").await.ok()?;
+    let pods = api.list("/api/v1/pods", "status.phase=Running").await.ok()?;
+    Some(copies.users(&trusted, &nodes, &pods))
 }
 
 fn conclude(seen: BTreeMap<FleetKey, Seen>) -> Report {

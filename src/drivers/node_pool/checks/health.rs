@@ -13,8 +13,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::Instant;
 
 use crate::drivers::health::{Services, check_hosts, reach};
+use crate::drivers::node_pool::backlog::Backlog;
 use crate::drivers::node_pool::observe::kernel::overridden_settings;
 use crate::drivers::node_pool::{KIND, KUBELET, RUNTIME, UNITS};
+use crate::drivers::stamp_path;
 use crate::engine::Fleet;
 
 const SOCKET: &str = "/run/containerd/containerd.sock";
@@ -50,17 +52,29 @@ struct Kubelet {
 
 /// Checks the services and the kernel settings of each node, and the connection from the node to the API endpoint.
 pub(crate) async fn check(fleet: &Fleet, name: &str, by: Instant) -> Health {
-    let (problems, mut health) =
-        check_hosts(fleet, (KIND, name), by, async |key, host, applied| {
-            Box::pin(check_node(&key, &host, &applied)).await
-        })
-        .await;
+    let (results, mut health) = check_hosts(fleet, (KIND, name), by, async |key, host, applied| {
+        let refusals = Backlog::read(&host).await?.refusals;
+        // A node whose Node object was refused has no services yet.
+        let has_joined =
+            refusals.is_empty() || !host.read(&stamp_path(KUBELET), 0).await?.content.is_empty();
+        let mut problems = Vec::new();
+        if has_joined {
+            problems = Box::pin(check_node(&key, &host, &applied)).await?;
+        }
+        let postponed = refusals.into_iter().map(Fault::RefusedWrites);
+        problems.extend(postponed.map(|it| Problem::new(key.as_str(), KUBELET, it)));
+        Ok((problems, has_joined))
+    })
+    .await;
+    let unjoined: Vec<_> = results.iter().filter(|it| !it.1.1).map(|it| it.0.to_string()).collect();
     let is_advice = |it: &Problem| matches!(&it.fault, Fault::Sysctl(it) if !it.stops_traffic);
-    (health.advice, health.problems) = problems.into_values().flatten().partition(is_advice);
-    health.tolerated_failures = health.serving(&UNITS).saturating_sub(1);
+    (health.advice, health.problems) =
+        results.into_values().flat_map(|it| it.0).partition(is_advice);
+    health.tolerated_failures = health.serving(&UNITS).saturating_sub(unjoined.len() + 1);
     // Pods keep running without the API.
     health.topology.working =
         health.hosts_without(|it| it.fault.is_outage() && !it.fault.is_about_dependency());
+    health.topology.working.retain(|it| !unjoined.contains(it));
     health
 }
 

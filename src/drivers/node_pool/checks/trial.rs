@@ -19,7 +19,8 @@ impl Tried for Pool<'_> {
     fn try_service(&self, _: &Observed, key: &FleetKey) -> impl Future<Output = Outcomes> + Send {
         let outcome = self.observations.get(key).filter(|_| !key.is_former()).map(|node| {
             match (&node.facts.health, node.facts.restart_failure()) {
-                (Health::Serving, None) => Outcome::Passed,
+                // The planner drains no further node after a kubelet that it cannot confirm.
+                (Health::Serving, None) | (Health::Unconfirmed, _) => Outcome::Passed,
                 (Health::Serving, Some(error)) => {
                     Outcome::Down(format!("the test sandbox failed with: {error}"))
                 }

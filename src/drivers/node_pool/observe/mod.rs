@@ -8,7 +8,7 @@ use host::{File, Host, HostError};
 use planner::health::{About, Finding};
 use planner::host::{MachineId, Owner};
 use planner::node_pool::api_proxy::UNIT as API_PROXY;
-use planner::node_pool::node::Node;
+use planner::node_pool::node::{ENDPOINTS, Node};
 use planner::node_pool::software::Family;
 use planner::node_pool::{
     ClusterSettings, Cordon, Facts, Files, Health, HostSettings, NodeFacts, Obstacle, Sandbox,
@@ -16,6 +16,7 @@ use planner::node_pool::{
 };
 use sha256::{Sha256, hex};
 
+use super::backlog::Backlog;
 use super::cluster::ClusterView;
 use super::perform::api_proxy::{self, ApiProxy};
 use super::perform::endpoint::Endpoints;
@@ -44,6 +45,7 @@ pub struct HostObservation {
     pub(super) software: Software,
     pub(super) endpoints: Endpoints,
     pub(super) api_proxy: ApiProxy,
+    pub(super) backlog: Backlog,
     /// The reason why the kubelet is not serving.
     pub(super) trouble: Option<String>,
     pub(super) runtime_runs: bool,
@@ -77,6 +79,7 @@ impl HostObservation {
                 "units or configuration files are outdated or were edited; an apply rewrites them without a restart",
             ),
             (facts.needs_switch, "its kubelet has not been switched to the configured endpoint"),
+            (facts.has_backlog, "writes that Kubernetes has refused must be repeated"),
             (node.is_none(), "its Node object is missing"),
             (facts.lacks_images, "an image archive has not been imported"),
             (
@@ -122,14 +125,7 @@ pub(super) async fn observe(
         records::read(host, config),
         host.read("/proc/swaps", 0)
     )?;
-    if let Some(it) = reply.files.iter().find(|it| it.kind() == file::Kind::StateUnknown) {
-        let call = format!("inspect {}", String::from_utf8_lossy(&it.path));
-        return Err(HostError::Failed {
-            host: host.name().clone(),
-            call,
-            reason: it.error.clone(),
-        });
-    }
+    check_inspected(host, &reply)?;
 
     let has_resolved = exists(&reply, paths::RESOLVED);
     let files = files_for(has_resolved, software::family(&reply));
@@ -145,9 +141,12 @@ pub(super) async fn observe(
     let [kubelet, runtime] = [KUBELET, RUNTIME].map(|it| Running::of(&reply, it, &stamp));
     let is_new = !exists(&reply, &stamp_path(KUBELET));
     let is_stamped = |endpoint: &str| Running::of(&reply, KUBELET, &stamp_for(endpoint)).is_current;
+    let backlog = backlog(host, &reply).await?;
     let endpoints = match cluster.filter(|_| !is_new) {
         Some(it) => {
-            Endpoints::of(host, it.node(layout.name.as_str()), endpoint, is_stamped).await?
+            let written = it.node(layout.name.as_str()).annotation(ENDPOINTS);
+            let annotation = backlog.annotations.get(ENDPOINTS).map_or(written, String::as_str);
+            Endpoints::of(host, annotation, endpoint, is_stamped).await?
         }
         None => Endpoints::default(),
     };
@@ -185,6 +184,9 @@ pub(super) async fn observe(
         files: state,
         needs_switch: endpoints.used.iter().any(|it| it != endpoint),
         needs_rewrite,
+        is_stopped: !runtime.runs || !kubelet.runs,
+        has_backlog: backlog.has_writes(),
+        needs_note: false,
         health: if trouble.is_some() { Health::Down } else { Health::Serving },
         sandbox: Sandbox::Untested,
     };
@@ -197,15 +199,30 @@ pub(super) async fn observe(
         software,
         endpoints,
         api_proxy,
+        backlog,
         trouble,
         runtime_runs: runtime.runs,
         restarts: reply.units.first().map_or(0, |it| it.restarts),
     })
 }
 
+/// Fails if the host could not tell the state of a file.
+fn check_inspected(host: &Host, reply: &FactsReply) -> Result<(), HostError> {
+    let Some(it) = reply.files.iter().find(|it| it.kind() == file::Kind::StateUnknown) else {
+        return Ok(());
+    };
+    let call = format!("inspect {}", String::from_utf8_lossy(&it.path));
+    Err(HostError::Failed { host: host.name().clone(), call, reason: it.error.clone() })
+}
+
+async fn backlog(host: &Host, reply: &FactsReply) -> Result<Backlog, HostError> {
+    if exists(reply, paths::BACKLOG) { Backlog::read(host).await } else { Ok(Backlog::default()) }
+}
+
 fn request(files: Vec<File>, images: &[String]) -> FactsRequest {
     let others =
-        [CGROUP_V2, SERVING_CERTIFICATE, paths::RESOLVED, &stamp_path(KUBELET)].map(str::to_owned);
+        [CGROUP_V2, SERVING_CERTIFICATE, paths::RESOLVED, paths::BACKLOG, &stamp_path(KUBELET)]
+            .map(str::to_owned);
     FactsRequest {
         units: [KUBELET, RUNTIME, API_PROXY].map(str::to_owned).into(),
         files: files

@@ -10,12 +10,13 @@ use planner::node_pool::Cordon;
 use planner::node_pool::eviction::{
     Answer, Blocker, Drain, DrainPolicy, Removal, Round, must_leave,
 };
-use planner::node_pool::node::Drainer;
+use planner::node_pool::node::{Drainer, Node};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::drivers::control_plane::Session;
-use crate::drivers::node_pool::cluster::{node, nodes, update_node};
+use crate::drivers::node_pool::cluster::{node, nodes};
+use crate::drivers::node_pool::writes::{Written, insist, update_node};
 use crate::engine::Run;
 
 const PODS: &str = "/api/v1/pods";
@@ -24,12 +25,65 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum wait for Service updates to work before pods are evicted. It is limited because a dead node blocks a rollout forever.
 const SERVICE_UPDATES_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Cordons a node, evicts the pods that it has at that time, and marks it as drained once they have terminated. The node stays cordoned
-/// if the drain fails.
+/// Cordons a node, evicts the pods that it has at that time, and marks it as drained once they have terminated. A refused write to the
+/// Node object is repeated for the policy's timeout. The node stays cordoned if the drain fails.
 pub(crate) async fn drain(
     session: &Session,
     name: &str,
     by: Drainer,
+    policy: DrainPolicy,
+    run: &Run,
+) -> Written {
+    insist(policy.timeout, run, || cordon(session, name, by)).await?;
+    evict(session, name, policy, run).await?;
+    insist(policy.timeout, run, || mark_drained(session, name, by)).await
+}
+
+/// Cordons a node, unless `by` has already done so.
+pub(super) async fn cordon(session: &Session, name: &str, by: Drainer) -> Written {
+    let patch = |node: &Node| {
+        (node.cordon(by) == Cordon::None).then(|| node.set_cordon(by, Cordon::Draining))
+    };
+    update_node(session, name, &format!("cordon {name}"), patch).await
+}
+
+pub(super) async fn mark_drained(session: &Session, name: &str, by: Drainer) -> Written {
+    let patch = |node: &Node| {
+        (node.cordon(by) != Cordon::Drained).then(|| node.set_cordon(by, Cordon::Drained))
+    };
+    update_node(session, name, &format!("mark {name} as drained"), patch).await
+}
+
+/// Undoes the cordon of `by`. A refused write is repeated for `limit`.
+pub(crate) async fn uncordon(
+    session: &Session,
+    name: &str,
+    by: Drainer,
+    limit: Duration,
+    run: &Run,
+) -> Written {
+    let what = format!("uncordon {name}");
+    let patch = |node: &Node| Some(node.set_cordon(by, Cordon::None));
+    insist(limit, run, || update_node(session, name, &what, patch)).await
+}
+
+/// Returns the progress of a drain that an earlier run has begun. The node counts as drained only if it is seen to have no pod to evict.
+pub(crate) async fn verified_cordon(session: &Session, node: &Node, by: Drainer) -> Cordon {
+    let progress = node.cordon(by);
+    if progress != Cordon::Drained || !node.is_alive() {
+        return progress;
+    }
+    let must_be_evicted = |pod: &Pod| must_leave(pod) && !pod.is_terminating();
+    match pods_on(session, node.name()).await {
+        Ok(pods) if !pods.iter().any(must_be_evicted) => Cordon::Drained,
+        _ => Cordon::Draining,
+    }
+}
+
+/// Evicts the pods that a node has now, and waits until they have terminated.
+pub(super) async fn evict(
+    session: &Session,
+    name: &str,
     policy: DrainPolicy,
     run: &Run,
 ) -> Result<(), HostError> {
@@ -43,7 +97,6 @@ pub(crate) async fn drain(
         let call = format!("evict {} from {name}", pods.join(", "));
         session.failed(&call, format!("{why}. The node stays cordoned{answer}"))
     };
-    update_node(session, name, |it| Some(it.set_cordon(by, Cordon::Draining))).await?;
     let mut left = pods_on(session, name).await?;
     left.retain(must_leave);
 
@@ -64,7 +117,7 @@ pub(crate) async fn drain(
         let must_stop = run.cancelled.is_cancelled() || run.by <= Instant::now();
         let drain = Drain { pods: &left, elapsed: began.elapsed(), is_node_alive, must_stop };
         let removals = match policy.next(&drain) {
-            Round::Finished => break,
+            Round::Finished => return Ok(()),
             Round::Blocked(pods, why) => return Err(blocked(&pods, &why, &last_answer)),
             Round::Remove(removals) => removals,
         };
@@ -82,7 +135,6 @@ pub(crate) async fn drain(
         now.retain(|it| left.iter().any(|was| was.metadata.uid == it.metadata.uid));
         left = now;
     }
-    update_node(session, name, |it| Some(it.set_cordon(by, Cordon::Drained))).await
 }
 
 /// Lists the pods that are assigned to a node.

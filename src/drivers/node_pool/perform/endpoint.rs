@@ -16,7 +16,9 @@ use serde_json::json;
 use super::{forget_crashes, write_files};
 use crate::drivers::control_plane::Session;
 use crate::drivers::health::reach_api;
+use crate::drivers::node_pool::backlog::{NodeWriter, Skipped};
 use crate::drivers::node_pool::cluster::{NODES, nodes};
+use crate::drivers::node_pool::writes::{Written, refusal, write};
 use crate::drivers::node_pool::{HostObservation, KUBELET, Pool, RUNTIME, RunConfig};
 use crate::drivers::stamp_path;
 use crate::engine::poll;
@@ -41,15 +43,15 @@ pub(crate) struct Endpoints {
 }
 
 impl Endpoints {
-    /// Finds the endpoints. `is_stamped` tells whether the kubelet was started with the configured settings and a given endpoint.
+    /// Finds the endpoints, given the node's annotation. `is_stamped` tells whether the kubelet was started with the configured settings
+    /// and a given endpoint.
     pub(crate) async fn of(
         host: &Host,
-        node: &Node,
+        annotation: &str,
         wanted: &str,
         is_stamped: impl Fn(&str) -> bool,
     ) -> Result<Self, HostError> {
-        let mut used: BTreeSet<_> =
-            node.annotation(ENDPOINTS).split_whitespace().map(str::to_owned).collect();
+        let mut used: BTreeSet<_> = annotation.split_whitespace().map(str::to_owned).collect();
         // A kubelet can edit its annotations, and these words are replaced in ConfigMaps.
         used.retain(|word| word.parse::<Endpoint>().is_ok());
         if is_stamped(wanted) || used.iter().any(|endpoint| is_stamped(endpoint)) {
@@ -84,7 +86,8 @@ impl Endpoints {
 }
 
 impl Pool<'_> {
-    /// Annotates the nodes of earlier provider versions with their endpoint, so that a move that is reverted can end.
+    /// Annotates the nodes of earlier provider versions with their endpoint, so that a move that is reverted can end. A refusal
+    /// is ignored, because the switch of each node writes the annotation again.
     pub(crate) async fn annotate_endpoints(&self) -> Result<(), HostError> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
         let mut patches = Vec::new();
@@ -106,7 +109,9 @@ impl Pool<'_> {
 
 async fn annotate(session: &Session, name: &str, endpoints: String) -> Result<(), HostError> {
     let patch = json!({"metadata": {"annotations": {ENDPOINTS: endpoints}}});
-    session.request(Request::Patch(&patch), &format!("{NODES}/{name}")).await.map(drop)
+    let what = format!("annotate the Node object of {name}");
+    refusal(write(session, Request::Patch(&patch), &format!("{NODES}/{name}"), &what).await)
+        .map(drop)
 }
 
 /// Switches a kubelet to `endpoint`, once its host has reached the API there. An interruption never leaves the kubelet stopped.
@@ -116,11 +121,11 @@ pub(crate) async fn switch(
     endpoint: &str,
     config: &RunConfig,
     seen: &HostObservation,
-) -> Result<(), HostError> {
-    let session = &config.session;
+) -> Result<Skipped, HostError> {
     try_endpoint(host, endpoint).await?;
-    annotate(session, name, format!("{} {endpoint}", seen.endpoints.annotation())).await?;
-    update_join_settings(session, &seen.endpoints, endpoint).await?;
+    let mut writer = NodeWriter::new(host, &config.session, name, &seen.backlog);
+    writer.annotate(&[(ENDPOINTS, &format!("{} {endpoint}", seen.endpoints.annotation()))]).await?;
+    writer.move_join_settings(&seen.endpoints.used, endpoint).await?;
     // A node that awaits a drain keeps its other settings until then.
     if seen.facts.files == Files::Current {
         write_files(host, &seen.files).await?;
@@ -146,26 +151,28 @@ pub(crate) async fn switch(
     }
     // A kubelet that uses the node's proxy needs no restart.
     if is_direct {
-        session
-            .request(Request::Patch(&Node::clear_boot_id()), &format!("{NODES}/{name}/status"))
-            .await?;
+        writer.forget_report(&[]).await?;
         forget_crashes(host, seen).await?;
         host.service(Service::Restart, KUBELET).await?;
     }
-    annotate(session, name, endpoint.to_owned()).await
+    writer.annotate(&[(ENDPOINTS, endpoint)]).await?;
+    Ok(writer.skipped)
 }
 
 /// Writes the endpoint into the ConfigMaps that `kubeadm join` reads. They exist after an `ha_node_join` or a migration.
-async fn update_join_settings(
+pub(crate) async fn update_join_settings(
     session: &Session,
-    old: &Endpoints,
+    old: &BTreeSet<String>,
     new: &str,
-) -> Result<(), HostError> {
+) -> Written {
+    let old = Endpoints { used: old.clone(), ..Endpoints::default() };
     for path in JOIN_SETTINGS {
         for (key, text) in session.get::<ConfigMap>(path).await?.unwrap_or_default().data {
             let replaced = old.replace_in(&text, new);
             if replaced != text {
-                session.request(Request::Patch(&json!({"data": {key: replaced}})), path).await?;
+                let (patch, what) =
+                    (json!({"data": {key: replaced}}), "update the settings of `kubeadm join`");
+                write(session, Request::Patch(&patch), path, what).await?;
             }
         }
     }

@@ -1,39 +1,34 @@
 //! Execution of the node pool planner's steps.
-#![expect(clippy::disallowed_methods, reason = "records the time at which a kubelet was started")]
 
 pub(super) mod api_proxy;
 pub(super) mod drain;
 pub(super) mod endpoint;
+mod objects;
 pub mod preinstall;
 pub(super) mod registries;
 mod removal;
 pub(super) mod software;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use clients::kubernetes::Request;
-use futures_util::future::join_all;
 use host::messages::service_request::Action as Service;
 use host::messages::{Artifact, Member};
 use host::{File, HostError, Locked, Origin};
 use planner::health::CommonCause;
-use planner::node_pool::node::{Drainer, ENDPOINTS, Node, STARTED_WITH};
+use planner::node_pool::node::{ENDPOINTS, STARTED_WITH};
 use planner::node_pool::objects::kubeconfig;
-use planner::node_pool::{
-    Action, ClusterSettings, Cordon, Files, Health, HostSettings, Step, paths,
-};
+use planner::node_pool::{Action, ClusterSettings, Files, Health, HostSettings, Step, paths};
 use serde_json::json;
 use sha256::{Sha256, hex};
-use tokio::time::Instant;
 
 use self::removal::{clean, ctr};
-use super::cluster::{NODES, apply, register};
+use super::backlog::{NodeWriter, Skipped};
 use super::observe::records;
-use super::{DrainPolicy, HostObservation, KUBELET, Pool, RUNTIME, RunConfig, drain, update_node};
+use super::{HostObservation, KUBELET, Pool, RUNTIME, RunConfig};
 use crate::drivers::control_plane::issue;
 use crate::drivers::{Act, run_service, stamp_path, write_record};
 use crate::engine::{FleetKey, most_severe};
@@ -97,23 +92,28 @@ impl Pool<'_> {
                         start(&host, config, &cluster.settings, &layouts[&key], &seen[&key]).await
                     })
                     .await;
-                let started =
-                    nodes.iter().filter(|it| answers.get(it.as_str()).is_some_and(Result::is_ok));
-                self.started.extend(started.map(|it| (it.clone(), Instant::now())));
+                self.remember_all(answers, |_| true)
+            }
+            (Action::Resume, _) => {
+                let answers = self.fleet.some(&keys, async |_, host| resume(&host).await).await;
+                self.resumed
+                    .extend(answers.iter().filter(|it| it.1.is_ok()).map(|it| it.0.clone()));
                 answers
             }
-            (Action::ApplyObjects | Action::ReleaseObjects, Some(cluster)) => {
-                let label = Node::rename_pool(&config.registration.pool);
-                for name in cluster.mislabelled(config) {
-                    update_node(&config.session, name, |_| Some(label.clone())).await?;
-                }
-                return apply(&config.session, &cluster.changes).await;
+            (Action::CatchUp, Some(cluster)) => {
+                let answers = self.fleet.some(&keys, async |key, host| {
+                    let writer =
+                        NodeWriter::new(&host, &config.session, key.as_str(), &seen[&key].backlog);
+                    writer.catch_up(&cluster.settings.endpoint).await
+                });
+                let answers = answers.await;
+                self.remember_all(answers, |_| false)
             }
-            _ => {
-                let done =
-                    join_all(keys.iter().map(|it| self.change_node(*action, it.as_str()))).await;
-                keys.into_iter().zip(done).collect()
+            (Action::Note, _) => return self.note(&keys).await,
+            (Action::ApplyObjects | Action::ReleaseObjects, _) => {
+                return self.change_objects(*action).await;
             }
+            _ => return self.change_nodes(*action, nodes).await,
         };
         most_severe(answers).map(drop)
     }
@@ -135,43 +135,50 @@ impl Pool<'_> {
                 .await
             })
             .await;
-        for (key, answer) in &answers {
-            // A kubelet that was down may need more than this, so the planner is still free to start it.
-            if answer.is_ok() && seen[key].facts.health == Health::Serving {
-                self.started.insert(self.layouts[key].name.clone(), Instant::now());
-            }
-        }
-        most_severe(answers).map(drop)
+        // A kubelet that was down may need more than this, so the planner is still free to start it.
+        most_severe(self.remember_all(answers, |seen| seen.facts.health == Health::Serving))
+            .map(drop)
     }
 
-    /// Performs an action that needs only the Kubernetes API, not the node's host.
-    async fn change_node(&self, action: Action, name: &str) -> Result<(), HostError> {
-        let session = &self.config.session;
-        match action {
-            Action::Drain => drain(session, name, Drainer::Pool, self.config.drain, self.run).await,
-            Action::StopPods => {
-                drain(
-                    session,
-                    name,
-                    Drainer::Pool,
-                    DrainPolicy { timeout: Duration::ZERO, force: true },
-                    self.run,
-                )
-                .await
+    /// Remembers the writes that a step has skipped, and the kubelets that the run has to wait for.
+    fn remember_all(
+        &mut self,
+        answers: BTreeMap<FleetKey, Result<Skipped, HostError>>,
+        is_awaited: fn(&HostObservation) -> bool,
+    ) -> BTreeMap<FleetKey, Result<(), HostError>> {
+        let mut results = BTreeMap::new();
+        for (key, answer) in answers {
+            let is_awaited = is_awaited(&self.observations[&key]);
+            let result = answer.map(|skipped| self.remember(&key, skipped, is_awaited));
+            results.insert(key, result);
+        }
+        results
+    }
+
+    async fn note(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
+        let mut backlogs = BTreeMap::new();
+        for key in keys {
+            let mut backlog = self.observations[key].backlog.clone();
+            backlog.refusals = self.note_for(key);
+            backlogs.insert(key.clone(), backlog);
+        }
+        let answers =
+            self.fleet.some(keys, async |key, host| backlogs[&key].put(&host).await).await;
+        most_severe(answers).map(drop)
+    }
+}
+
+/// Starts the services that do not run. A service that cannot start with its present files is left to the restart with the new ones.
+async fn resume(host: &Locked) -> Result<(), HostError> {
+    for unit in [RUNTIME, KUBELET] {
+        match host.service(Service::Start, unit).await {
+            Err(error @ HostError::Failed { .. }) => {
+                tracing::warn!(%error, "could not resume a service");
             }
-            Action::Uncordon => {
-                update_node(session, name, |it| Some(it.set_cordon(Drainer::Pool, Cordon::None)))
-                    .await
-            }
-            Action::Delete => session
-                .request(Request::Delete(&json!({})), &format!("{NODES}/{name}"))
-                .await
-                .map(drop),
-            _ => {
-                register(session, &self.config.registration, name, self.layouts[name].address).await
-            }
+            started => drop(started?),
         }
     }
+    Ok(())
 }
 
 /// Imports the missing image archives. Each archive is transferred like a release, which verifies its digest, and is deleted after the
@@ -252,7 +259,7 @@ async fn start(
     cluster: &ClusterSettings,
     layout: &HostSettings,
     seen: &HostObservation,
-) -> Result<(), HostError> {
+) -> Result<Skipped, HostError> {
     let (session, name) = (&config.session, layout.name.as_str());
     let issued = issue(
         &session.fleet,
@@ -308,9 +315,9 @@ async fn start(
     }
     import_images(host, config, layout).await?;
 
-    let mut patch = Node::clear_boot_id();
-    patch["metadata"]["annotations"][STARTED_WITH] = hex(&Sha256::digest(&cluster.ca)).into();
-    patch["metadata"]["annotations"][ENDPOINTS] = cluster.endpoint.as_str().into();
-    session.request(Request::Patch(&patch), &format!("{NODES}/{name}/status")).await?;
-    run_service(host, KUBELET, Act::Start, &seen.stamp).await
+    let (ca, mut writer) =
+        (hex(&Sha256::digest(&cluster.ca)), NodeWriter::new(host, session, name, &seen.backlog));
+    writer.forget_report(&[(STARTED_WITH, &ca), (ENDPOINTS, &cluster.endpoint)]).await?;
+    run_service(host, KUBELET, Act::Start, &seen.stamp).await?;
+    Ok(writer.skipped)
 }

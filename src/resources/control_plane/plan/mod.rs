@@ -1,5 +1,6 @@
 //! Validation and plan of `ha_control_plane`. Only its preview may contact a host.
 
+pub(super) mod ca_users;
 pub(super) mod forecast;
 pub(super) mod postponement;
 pub(super) mod recovery;
@@ -149,6 +150,7 @@ impl Plans for ControlPlane {
     ) -> Diagnostics {
         let mut found = Box::pin(upgrade::preview(client, change)).await;
         found.extend(migration::preview(client, change).await);
+        found.extend(Box::pin(ca_users::preview(client, change)).await);
         found.extend(Box::pin(load_balancer::preview(client, change)).await);
         found
     }

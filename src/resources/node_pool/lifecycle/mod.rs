@@ -1,5 +1,6 @@
 //! Refresh, apply, destroy and import of `ha_node_pool`.
 
+pub(crate) mod postponement;
 mod refresh;
 
 use std::collections::BTreeMap;
@@ -162,8 +163,9 @@ impl Converges for NodePool {
         let mut former_names = private.begun_names.clone();
         former_names.extend(prior.map(|it| it.name.or_default()));
         former_names.remove(&own.claim.name);
+        let run_config = spec::run_config(client, wanted, prior, own, former_names)?;
         Ok(RunInputs {
-            run_config: spec::run_config(client, wanted, prior, own, former_names)?,
+            run_config: RunConfig { undeleted: private.undeleted.clone(), ..run_config },
             layouts,
             targets,
             locations,
@@ -218,6 +220,7 @@ impl Converges for NodePool {
             warnings.extend(warn_of_unsupported_runtime(version, world.result().1));
         }
         if let (Some(observed), None) = (&converged.observed, &converged.stopped) {
+            warnings.extend(postponement::warning(&observed.postponed));
             warnings.extend(uncleaned_host_warnings::<Self>(
                 unreachable(&observed.former).map(leftover_kubelet),
             ));
@@ -262,6 +265,9 @@ impl Concludes for NodePool {
         private.needs.clear();
         private.obstacles.clear();
         private.free_ranges = None;
+        if let Some(observed) = &result.observed {
+            postponement::update_undeleted(&mut private.undeleted, observed);
+        }
         match states {
             [saved, planned] if saved.name != planned.name => {
                 private.begun_names.insert(planned.name.or_default());
@@ -302,6 +308,7 @@ impl Concludes for NodePool {
         uncleaned_host_warnings::<Self>(
             observed.into_iter().flat_map(|it| unreachable(&it.hosts)).map(leftover_kubelet),
         )
+        .chain(observed.and_then(|it| postponement::destroy_warning(&it.postponed)))
         .collect()
     }
 }

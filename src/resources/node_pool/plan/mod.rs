@@ -1,5 +1,6 @@
 //! Validation and plan of `ha_node_pool`. Only its preview may contact a host.
 
+mod edits;
 pub(super) mod other_pools;
 pub(super) mod steps;
 
@@ -71,6 +72,11 @@ impl Plans for NodePool {
         change: &Planning<OnHosts<Self>>,
         context: &Context,
     ) -> Diagnostics {
-        Box::pin(other_pools::check(client, change, context)).await
+        let (mut found, edits) = tokio::join!(
+            Box::pin(other_pools::check(client, change, context)),
+            Box::pin(edits::warnings(client, change))
+        );
+        found.extend(edits.into_iter().flatten());
+        found
     }
 }

@@ -101,6 +101,7 @@ pub(super) fn run_config(
         },
         registration: registration(model),
         former_names,
+        undeleted: BTreeSet::new(),
         packages: model.packages.known().cloned(),
         images: model
             .image_archives

@@ -50,6 +50,8 @@ pub mod paths {
     pub const RUNTIME_UNIT: &str = "/etc/systemd/system/containerd.service";
     /// The settings of the proxy for the API.
     pub const API_PROXY: &str = "/etc/kubelet/api-proxy.json";
+    /// The work that the pool has postponed, because Kubernetes has refused writes.
+    pub const BACKLOG: &str = "/etc/kubelet/postponed.json";
     /// The kubelet unit.
     pub const KUBELET_UNIT: &str = "/etc/systemd/system/kubelet.service";
     /// Directory in which containerd looks for the settings of each registry.

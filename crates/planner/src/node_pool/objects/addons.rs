@@ -102,7 +102,8 @@ fn kube_proxy(cluster: &ClusterSettings, registry: &str, version: Version) -> Ve
             { "name": "modules", "hostPath": { "path": "/lib/modules" } },
         ],
     });
-    let set = Object::new("apps/v1", "DaemonSet", at, workload("kube-proxy", &former, &pod));
+    let set = Object::new("apps/v1", "DaemonSet", at, workload("kube-proxy", &former, &pod))
+        .reading(&config);
     vec![
         account,
         binding(("", "kubeadm:node-proxier"), "system:node-proxier", &subjects),
@@ -150,7 +151,7 @@ fn coredns(cluster: &ClusterSettings, registry: &str, version: &str) -> Vec<Obje
     if version != FIRST_COREDNS {
         deployment["metadata"]["annotations"][ANNOTATION] = version.into();
     }
-    let mut deployment = Object::new("apps/v1", "Deployment", at, deployment);
+    let mut deployment = Object::new("apps/v1", "Deployment", at, deployment).reading(&config);
     // The digest does not cover the zones, so that an update of the provider replaces no pod. They come with the next real change.
     deployment.body["spec"]["template"]["spec"]["affinity"] =
         spread_over(&["kubernetes.io/hostname", ZONE_LABEL]);
@@ -282,6 +283,26 @@ pub(crate) mod tests {
             let moved = object("ConfigMap", "second", "10.245.0.0/16");
             assert_eq!(moved.clone().keeping_edits(&found).body, moved.body);
         }
+    }
+
+    #[test]
+    fn keeps_edited_corefile_when_own_one_changes() {
+        let wanted = |domain: &str| {
+            let cluster = ClusterSettings { domain: domain.to_owned(), ..cluster() };
+            let mut all = coredns(&cluster, "registry.k8s.io", FIRST_COREDNS).into_iter();
+            all.find(|it| it.title() == "ConfigMap coredns").unwrap()
+        };
+        let over = |found: &ConfigMap| wanted("b.test").merged_with(&Value::Null, found);
+        let mut found = read(wanted("a.test"));
+        assert_eq!((over(&found).body, over(&found).edit), (wanted("b.test").body, None));
+
+        found.data.get_mut("Corefile").unwrap().push_str("import custom/*\n");
+        let written = over(&found);
+        let warning = written.edit.clone().unwrap().to_string();
+        assert!(warning.contains("- import custom/*\n+ kubernetes b.test"), "{warning}");
+        let written = read(written);
+        assert_eq!(written.data, found.data);
+        assert_eq!(read(over(&written)).data, found.data);
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Kubernetes objects that let kubelets join a cluster, named as kubeadm expects, and the ownership rules for changing them.
 
 pub(super) mod addons;
+pub mod ca_users;
+mod edits;
 pub mod node;
 
 use std::collections::BTreeSet;
@@ -11,6 +13,7 @@ use formats::node::{APPROVER_LEASE, DIGEST_ANNOTATION as DIGEST};
 use serde_json::{Value, json};
 use sha256::{Sha256, hex};
 
+pub use self::edits::Edit;
 use super::ClusterSettings;
 use crate::control_plane::Cidr;
 use crate::kubernetes::ConfigMap;
@@ -30,6 +33,10 @@ pub struct Object {
     pub path: String,
     /// Request body for server-side apply.
     pub body: Value,
+    /// The API path of the ConfigMap that must be written first. The pods that this object replaces would otherwise read the old one.
+    pub config: Option<String>,
+    /// The manual edit that applying this object keeps or overwrites. See [`Self::merged_with`].
+    pub edit: Option<Edit>,
     title: String,
     digest: String,
     /// The pool that keeps the object up to date. Only add-ons have one.
@@ -72,6 +79,8 @@ impl Object {
         Self {
             path: format!("/{root}/{version}{scope}/{}s/{name}", kind.to_lowercase()),
             body,
+            config: None,
+            edit: None,
             title: format!("{kind} {name}"),
             digest,
             owner: None,
@@ -103,6 +112,11 @@ impl Object {
         self
     }
 
+    /// Makes this workload wait for the ConfigMap that its pods read.
+    pub(super) fn reading(self, config: &Self) -> Self {
+        Self { config: Some(config.path.clone()), ..self }
+    }
+
     /// Returns the annotations of a pod template whose pods are replaced whenever this object changes.
     pub(super) fn digest_annotation(&self) -> Value {
         json!({ DIGEST: self.digest })
@@ -132,34 +146,6 @@ impl Object {
         let is_free = digest.is_some() && owner.is_none();
         let is_current = digest == Some(self.digest.as_str()) && owner == self.owner.as_deref();
         ((is_owner || is_free) && !is_current).then_some(Change::Apply)
-    }
-
-    /// Keeps the edits in `found` if this is the ConfigMap of kube-proxy, and it changes only because of another CA or a correction by
-    /// the provider. An edited file gets the new CA, but not the correction.
-    #[must_use]
-    pub fn keeping_edits(mut self, found: &ConfigMap) -> Self {
-        let old = found.data.get(KUBECONFIG).map(String::as_str).and_then(embedded_ca);
-        let new = self.body["data"][KUBECONFIG].as_str().and_then(embedded_ca).map(str::to_owned);
-        let (Some(old), Some(new)) = (old, new) else { return self };
-        let was_applied = |data: &&Value| {
-            let mut plain = self.body.clone();
-            plain["data"].clone_from(data);
-            if let Some(metadata) = plain["metadata"].as_object_mut() {
-                metadata.remove("annotations");
-            }
-            let applied = digest(&plain.to_string().replace(&new, old));
-            found.metadata.annotation(DIGEST) == Some(applied.as_str())
-        };
-        let applied =
-            self.former_data.iter().chain([&self.body["data"]]).find(was_applied).cloned();
-        let Some(applied) = applied else { return self };
-        for (key, value) in self.body["data"].as_object_mut().into_iter().flatten() {
-            let file = found.data.get(key).map(|it| it.replace(old, &new));
-            if let Some(edited) = file.filter(|it| applied[key].as_str() != Some(it.as_str())) {
-                *value = edited.into();
-            }
-        }
-        self
     }
 }
 

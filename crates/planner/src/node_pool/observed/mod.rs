@@ -5,7 +5,8 @@ pub mod sysctl;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Obstacle;
+use super::postponement::Postponed;
+use super::{Action, Obstacle};
 use crate::control_plane::Version;
 use crate::host::{MachineId, Owner};
 use crate::name::Name;
@@ -32,6 +33,8 @@ pub struct Observed {
     pub former: BTreeMap<Name, Option<Facts>>,
     /// State of the cluster, or `None` if no API server answered.
     pub cluster: Option<Cluster>,
+    /// The work that this run has given up, because Kubernetes has refused a write.
+    pub postponed: Vec<Postponed>,
 }
 
 /// Observed state of a host that answered.
@@ -56,6 +59,12 @@ pub struct Facts {
     pub needs_rewrite: bool,
     /// True if the kubelet may still use another endpoint than the configured one.
     pub needs_switch: bool,
+    /// True if containerd or the kubelet does not run, and this run has not tried to resume them.
+    pub is_stopped: bool,
+    /// True if the host keeps writes that Kubernetes has refused during a start or a switch.
+    pub has_backlog: bool,
+    /// True if the host's list of postponed work, which `status` reads, differs from that of this run.
+    pub needs_note: bool,
     /// Health of the kubelet.
     pub health: Health,
     /// Result of this run's sandbox test.
@@ -100,6 +109,8 @@ pub enum Health {
     Down,
     /// This run has started the kubelet, which is not serving yet.
     Starting,
+    /// The kubelet that this run has started keeps running, but Kubernetes refuses the writes that would show it to be serving.
+    Unconfirmed,
     /// The kubelet timed out or crashed repeatedly after this run started it. The field is the cause.
     Failed(String),
 }
@@ -190,6 +201,9 @@ impl Facts {
             files: Files::Current,
             needs_rewrite: false,
             needs_switch: false,
+            is_stopped: false,
+            has_backlog: false,
+            needs_note: false,
             health: Health::Serving,
             sandbox: Sandbox::Untested,
         }
@@ -237,6 +251,16 @@ impl Observed {
         former.owner.is_us()
             && self.hosts.get(name) != Some(&None)
             && !self.seen().any(|it| it.1.machine == former.machine)
+    }
+
+    /// Returns true if this run has given up an action on this node.
+    pub fn is_postponed(&self, action: Action, name: &Name) -> bool {
+        self.postponed.iter().any(|it| it.action == action && it.node.as_ref() == Some(name))
+    }
+
+    /// Returns true if this run has given up an action on any node or object.
+    pub(super) fn has_postponed(&self, action: Action) -> bool {
+        self.postponed.iter().any(|it| it.action == action)
     }
 
     pub(super) fn cordon(&self, name: &Name) -> Cordon {

@@ -7,9 +7,8 @@ mod rollout;
 
 use std::collections::BTreeMap;
 
-use super::{
-    Action, Cluster, Cordon, Desired, Facts, Files, Observed, Progress, Reason, Refusal, Step,
-};
+use super::postponement::describe;
+use super::{Action, Cordon, Desired, Facts, Files, Observed, Progress, Reason, Refusal, Step};
 use crate::Next;
 use crate::host::Owner;
 use crate::name::Name;
@@ -38,6 +37,7 @@ pub const MAX_MINORS_BEHIND: u16 = 3;
 /// - A node that was started with the configured settings is never drained, whatever its files contain.
 /// - A new endpoint needs no drain. It reaches the kubelets before any drain begins, and before the add-ons.
 /// - An unreachable host does not block other hosts, unless its node is drained.
+/// - A write that Kubernetes refuses keeps no kubelet that had joined from starting. It fails the run only if a running node must leave.
 pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     let Some(cluster) = &observed.cluster else {
         return Next::Wait("an API server to answer".to_owned());
@@ -49,10 +49,12 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
         |name: &Name| observed.former.contains_key(name) || observed.node(name).is_none();
     let next = rollout::switch(desired, observed)
         .or_else(|| prepare_hosts(observed))
-        .or_else(|| act_on_objects(Action::ApplyObjects, cluster))
+        .or_else(|| act_on_objects(Action::ApplyObjects, observed))
         .or_else(|| rollout::remove(observed))
         .or_else(|| rollout::start(observed))
         .or_else(|| rollout::drain(desired, observed))
+        .or_else(|| catch_up(observed))
+        .or_else(|| refuse_undrained(observed, rollout::undrained(observed)))
         .or_else(|| refuse_unreachable(observed, joins_or_leaves))
         .or_else(|| record(observed))
         .unwrap_or(Next::Done);
@@ -72,6 +74,26 @@ fn prepare_hosts(observed: &Observed) -> PhaseResult {
         })
 }
 
+/// Repeats the writes that an earlier run has postponed, and then tells the hosts what remains.
+fn catch_up(observed: &Observed) -> PhaseResult {
+    let behind = seen_hosts(observed).filter(|host| {
+        host.facts.has_backlog && !observed.is_postponed(Action::CatchUp, host.name)
+    });
+    act_on_hosts(Action::CatchUp, behind).or_else(|| {
+        act_on_hosts(Action::Note, seen_hosts(observed).filter(|host| host.facts.needs_note))
+    })
+}
+
+/// Refuses if postponed work has kept these leaving nodes from being drained. After a successful run, Terraform would forget their
+/// hosts, and might destroy their machines.
+fn refuse_undrained<'a>(observed: &Observed, nodes: impl Iterator<Item = &'a Name>) -> PhaseResult {
+    let nodes: Vec<_> = nodes.cloned().collect();
+    if nodes.is_empty() || observed.postponed.is_empty() {
+        return None;
+    }
+    Some(Next::Refuse(Refusal::Undrained(nodes, describe(&observed.postponed))))
+}
+
 /// Writes the record on the hosts where it is unfinished or out of date.
 fn record(observed: &Observed) -> PhaseResult {
     let current = Owner::Ours { is_current: true };
@@ -79,7 +101,7 @@ fn record(observed: &Observed) -> PhaseResult {
 }
 
 /// Returns the next step towards destroying the pool. Unless the nodes must be drained, hosts are cleaned up even if no API server is
-/// reachable.
+/// reachable. Objects whose deletion Kubernetes refuses stay in the cluster.
 pub fn leave(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     let our_hosts = || seen_hosts(observed).filter(|host| host.facts.owner.is_us());
     let may_run_pods = our_hosts().any(|host| host.facts.files != Files::Absent);
@@ -96,12 +118,13 @@ pub fn leave(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
             observed.hosts.keys().filter(|name| is_awaited(name)).cloned().collect();
         (!awaited.is_empty()).then_some(Next::Refuse(Refusal::UnreachableAtDestroy(awaited)))
     };
+    let deletable = nodes().filter(|name| !observed.is_postponed(Action::Delete, name));
     let next = drain_for_destroy(desired, observed, undrained())
         .or_else(|| act(Action::StopPods, undrained()))
         .or_else(|| act_on_hosts(Action::Clean, our_hosts()))
-        .or_else(|| act(Action::Delete, nodes()))
+        .or_else(|| act(Action::Delete, deletable))
         .or_else(refuse_awaited)
-        .or_else(|| act_on_objects(Action::ReleaseObjects, observed.cluster.as_ref()?))
+        .or_else(|| act_on_objects(Action::ReleaseObjects, observed))
         .unwrap_or(Next::Done);
     with_reasons(next, |_, _| Some(Reason::Destroyed))
 }
@@ -117,6 +140,9 @@ fn drain_for_destroy<'a>(
     }
     let mut alive: Vec<_> =
         undrained.filter(|name| observed.node(name).is_some_and(|node| node.is_alive)).collect();
+    if observed.has_postponed(Action::Drain) {
+        return refuse_undrained(observed, alive.into_iter());
+    }
     alive.sort_by_key(|name| observed.cordon(name) == Cordon::None);
     act(Action::Drain, alive.into_iter().take(desired.max_unavailable))
 }
@@ -168,9 +194,11 @@ fn act_on_hosts<'a>(action: Action, hosts: impl Iterator<Item = SeenHost<'a>>) -
 }
 
 /// Returns a step for the pool's objects in the cluster, if they are pending.
-fn act_on_objects(action: Action, cluster: &Cluster) -> PhaseResult {
-    let step = Step { action, nodes: Vec::new(), reasons: BTreeMap::new() };
-    (cluster.objects == Progress::Pending).then_some(Next::Act(step))
+fn act_on_objects(action: Action, observed: &Observed) -> PhaseResult {
+    if observed.cluster.as_ref()?.objects == Progress::Done || observed.has_postponed(action) {
+        return None;
+    }
+    Some(Next::Act(Step { action, nodes: Vec::new(), reasons: BTreeMap::new() }))
 }
 
 /// Refuses if a host that the run needs is unreachable.

@@ -26,32 +26,51 @@ pub(super) fn switch(desired: &Desired, observed: &Observed) -> PhaseResult {
 /// A dead node is not drained, because its pods would never terminate. A new machine at the address of an old one takes over its Node
 /// object, unless that object has another provider ID.
 pub(super) fn remove(observed: &Observed) -> PhaseResult {
-    let needs_drain = |name: &Name| {
-        observed.is_leaving(name)
-            && observed
-                .node(name)
-                .is_some_and(|node| node.is_alive && node.cordon != Cordon::Drained)
-    };
-    let removable = || observed.former.keys().filter(|name| !needs_drain(name));
-    let with_node_of_old_machine = staying(observed).filter(|host| {
-        host.facts.files == Files::Absent
-            && observed.node(host.name).is_some_and(|node| node.other_provider_id.is_some())
-    });
+    let removable = || observed.former.keys().filter(|name| !needs_drain(observed, name));
+    let may_delete = |name: &Name| !observed.is_postponed(Action::Delete, name);
+    let leaving = removable().filter(|name| observed.is_leaving(name) && may_delete(name));
+    let with_node_of_old_machine = staying(observed)
+        .filter(|host| has_node_of_old_machine(observed, *host) && may_delete(host.name));
     act(Action::Clean, removable().filter(|name| observed.needs_cleaning(name)))
-        .or_else(|| act(Action::Delete, removable().filter(|name| observed.is_leaving(name))))
+        .or_else(|| act(Action::Delete, leaving))
         .or_else(|| act_on_hosts(Action::Delete, with_node_of_old_machine))
+}
+
+fn has_node_of_old_machine(observed: &Observed, host: SeenHost) -> bool {
+    host.facts.files == Files::Absent
+        && observed.node(host.name).is_some_and(|node| node.other_provider_id.is_some())
+}
+
+/// Returns true for a node that leaves the pool, and may still run pods.
+fn needs_drain(observed: &Observed, name: &Name) -> bool {
+    observed.is_leaving(name)
+        && observed.node(name).is_some_and(|node| node.is_alive && node.cordon != Cordon::Drained)
+}
+
+/// Returns the nodes that leave the pool, and may still run pods.
+pub(super) fn undrained(observed: &Observed) -> impl Iterator<Item = &Name> {
+    observed.former.keys().filter(|name| needs_drain(observed, name))
 }
 
 /// Brings nodes into service: registers, starts, tests and uncordons them. Refuses or waits while one of them does not serve.
 pub(super) fn start(observed: &Observed) -> PhaseResult {
-    let unregistered = staying(observed)
-        .filter(|host| observed.node(host.name).is_none_or(|node| !node.matches_spec));
+    let is_registered = |name: &Name| observed.node(name).is_some_and(|node| node.matches_spec);
+    let unregistered = staying(observed).filter(|host| {
+        !is_registered(host.name) && !observed.is_postponed(Action::Register, host.name)
+    });
     let to_start = staying(observed).filter(|host| match host.facts.files {
-        Files::Absent => true,
+        Files::Absent => is_registered(host.name) && !has_node_of_old_machine(observed, *host),
         Files::Outdated => observed.cordon(host.name) == Cordon::Drained,
         Files::Current => host.facts.health == Health::Down,
     });
-    act_on_hosts(Action::Register, unregistered)
+    // A drain may need a webhook whose pod needs this kubelet.
+    let to_resume = staying(observed).filter(|host| {
+        let awaits_drain =
+            host.facts.files == Files::Outdated && observed.cordon(host.name) != Cordon::Drained;
+        awaits_drain && host.facts.is_stopped
+    });
+    act_on_hosts(Action::Resume, to_resume)
+        .or_else(|| act_on_hosts(Action::Register, unregistered))
         .or_else(|| act_on_hosts(Action::Start, to_start))
         .or_else(|| test_and_uncordon(observed))
         .or_else(|| refuse_failed_kubelet(observed))
@@ -68,8 +87,11 @@ fn test_and_uncordon(observed: &Observed) -> PhaseResult {
     });
     // A node whose drain has not finished has not been restarted, so it needs no test.
     let not_restarted = serving(observed, Cordon::Draining);
+    let to_uncordon = passed
+        .chain(not_restarted)
+        .filter(|host| !observed.is_postponed(Action::Uncordon, host.name));
     act_on_hosts(Action::TestSandbox, untested)
-        .or_else(|| act_on_hosts(Action::Uncordon, passed.chain(not_restarted)))
+        .or_else(|| act_on_hosts(Action::Uncordon, to_uncordon))
 }
 
 fn refuse_failed_kubelet(observed: &Observed) -> PhaseResult {
@@ -97,6 +119,9 @@ fn await_starting(observed: &Observed) -> PhaseResult {
 /// Chooses the nodes to drain. Unfinished drains come first, then nodes that are down anyway. Nodes that are being removed come last, so
 /// that they can run evicted pods until then.
 pub(super) fn drain(desired: &Desired, observed: &Observed) -> PhaseResult {
+    if is_rollout_postponed(observed) {
+        return None;
+    }
     let names: BTreeSet<_> = observed.hosts.keys().chain(observed.former.keys()).collect();
     let facts_of = |name: &Name| observed.hosts.get(name)?.as_ref();
     let is_outdated =
@@ -105,7 +130,10 @@ pub(super) fn drain(desired: &Desired, observed: &Observed) -> PhaseResult {
         |name: &Name| facts_of(name).is_some_and(|facts| facts.health == Health::Serving);
     let is_cordoned = |name: &Name| observed.cordon(name) != Cordon::None;
 
-    let due = names.iter().copied().filter(|name| observed.is_leaving(name) || is_outdated(name));
+    let is_leaving =
+        |name: &Name| observed.is_leaving(name) && !observed.is_postponed(Action::Delete, name);
+
+    let due = names.iter().copied().filter(|name| is_leaving(name) || is_outdated(name));
     let (begun, mut not_begun): (Vec<_>, Vec<_>) = due.partition(|name| is_cordoned(name));
     if begun.is_empty() && not_begun.is_empty() {
         return None;
@@ -118,6 +146,13 @@ pub(super) fn drain(desired: &Desired, observed: &Observed) -> PhaseResult {
         // Other cordoned nodes have used up `max_unavailable`.
         None => refuse_unreachable(observed, is_cordoned),
     }
+}
+
+/// Returns true if a refused write has stopped a drain, or keeps a node from taking the pods of the next drained one.
+fn is_rollout_postponed(observed: &Observed) -> bool {
+    let has_unjoined = staying(observed).any(|host| host.facts.files == Files::Absent);
+    let stops = [Action::Drain, Action::Start, Action::Uncordon];
+    has_unjoined || stops.into_iter().any(|action| observed.has_postponed(action))
 }
 
 /// Tests the new nodes before they are given the pods of a drained node. A node counts as new until its record is written at the end of

@@ -38,6 +38,7 @@ const HOST: &Words<CaseHost> = &[
     ("replaced", |it| it.is_replaced = true),
     ("empty", |it| it.host = Facts::bare(it.host.machine.clone())),
     ("failed", |it| it.host.health = Health::Failed("it has crashed".to_owned())),
+    ("stopped", |it| (it.host.health, it.host.is_stopped) = (Health::Down, true)),
     ("corrected", |it| it.host.needs_rewrite = true),
     ("at the old endpoint", |it| it.host.needs_switch = true),
     ("new", |it| it.host.owner = Owner::Unfinished),

@@ -8,11 +8,18 @@ use testkit::merge_patch;
 
 pub(super) const NODES: &str = "/api/v1/nodes";
 pub(super) const PODS: &str = "/api/v1/namespaces/default/pods";
+pub(super) const DNS: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
+pub(super) const COREFILE: &str = "/api/v1/namespaces/kube-system/configmaps/coredns";
+/// The message with which the webhook refuses a write.
+pub(super) const WEBHOOK_DOWN: &str =
+    "Internal error occurred: failed calling webhook guard.example.test: connection refused";
 
 /// The stored objects, by API path.
 #[derive(Clone, Default)]
 pub(super) struct Objects {
     pub(super) all: BTreeMap<String, Json>,
+    /// Returns true for the writes that an admission webhook refuses.
+    pub(super) webhook: Option<fn(&Self, &Received) -> bool>,
     /// The latest resource version.
     version: u64,
 }
@@ -39,6 +46,9 @@ impl Objects {
     /// Returns the status and the body of the response. An evicted pod terminates at once.
     pub(super) fn answer(&mut self, request: &Received) -> (u16, Json) {
         let Received { method, path, query, body } = request;
+        if method != "GET" && self.webhook.is_some_and(|refuses| refuses(self, request)) {
+            return (500, json!({ "kind": "Status", "code": 500, "message": WEBHOOK_DOWN }));
+        }
         let path = path.trim_end_matches("/status").trim_end_matches("/eviction");
         let conflict = (409, json!({ "message": "the object exists or has changed" }));
         match (method.as_str(), path, self.all.get(path).cloned()) {
@@ -59,6 +69,11 @@ impl Objects {
             ("POST", NODES, _) => {
                 let path = format!("{NODES}/{}", body["metadata"]["name"].as_str().unwrap());
                 if self.all.contains_key(&path) { conflict } else { (201, self.patch(&path, body)) }
+            }
+            ("DELETE", _, Some(object)) if object["metadata"]["finalizers"].is_array() => {
+                let terminating =
+                    json!({"metadata": {"deletionTimestamp": "2027-01-01T00:00:00Z"}});
+                (200, self.patch(path, &terminating))
             }
             ("POST" | "DELETE", _, Some(object)) => {
                 self.all.remove(path);

@@ -31,6 +31,8 @@ pub(super) struct Cluster {
     pub(super) objects: Objects,
     /// True while kubelets and controllers do nothing. See [`Cluster::tick`].
     pub(super) is_paused: bool,
+    /// True while the kubelets cannot write the status of their nodes.
+    pub(super) is_status_refused: bool,
     /// The host of each node's pod, and the processes that ran there when the pod started.
     placed: BTreeMap<String, (String, Processes)>,
     violations: Vec<String>,
@@ -89,7 +91,9 @@ impl Cluster {
             "addresses": [{ "type": "InternalIP", "address": address }],
             "nodeInfo": { "machineID": address, "bootID": address },
         });
-        self.objects.patch(&path, &json!({ "spec": { "taints": taints }, "status": status }));
+        if !self.is_status_refused {
+            self.objects.patch(&path, &json!({ "spec": { "taints": taints }, "status": status }));
+        }
         host.edit(SERVING_CERTIFICATE, b"a certificate");
 
         // A first start that was interrupted before its stamp is repeated without a drain.

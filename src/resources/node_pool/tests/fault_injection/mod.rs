@@ -1,8 +1,10 @@
 //! Fault injection tests of `ha_node_pool` on in-memory hosts. The control plane is the one that a released provider has left in
 //! `tests/fixtures/released/4156378d`, and so are the settings of the pool.
 
+mod admission;
 mod api;
 mod cluster;
+mod edits;
 mod large;
 
 use std::sync::{Arc, LazyLock};
@@ -177,7 +179,17 @@ impl Running {
     }
 
     fn node(&self, name: &str) -> Json {
-        self.machines.programs().objects.all[&format!("{}/{name}", api::NODES)].clone()
+        self.object(&format!("{}/{name}", api::NODES))
+    }
+
+    /// Returns an object of the cluster, or null.
+    fn object(&self, path: &str) -> Json {
+        self.machines.programs().objects.all.get(path).cloned().unwrap_or_default()
+    }
+
+    /// Changes an object as another client would.
+    fn edit(&self, path: &str, change: &Json) {
+        self.machines.programs().objects.patch(path, change);
     }
 }
 

@@ -66,6 +66,7 @@ api_types! {
         kind: String,
         status: String,
         message: String,
+        last_heartbeat_time: String,
     }
 
     struct Address {
@@ -154,6 +155,11 @@ impl Node {
         self.is_ready() || self.ready_condition().is_some_and(|it| it.status == "False")
     }
 
+    /// Returns the time of the kubelet's last report, or an empty string.
+    pub fn heartbeat(&self) -> &str {
+        self.ready_condition().map_or("", |it| it.last_heartbeat_time.as_str())
+    }
+
     /// Returns the message of the Ready condition.
     pub fn message(&self) -> &str {
         self.ready_condition().map_or("", |it| it.message.as_str())
@@ -182,14 +188,31 @@ impl Node {
             && !self.status.addresses.iter().any(|it| it.address.parse::<IpAddr>().is_ok())
     }
 
-    /// Returns the progress of the drain that `by` has begun. `kubectl uncordon` resets it to `None`.
+    /// Returns the progress of the drain that `by` has begun. `kubectl uncordon` resets it to `None`, but leaves the annotation.
+    ///
+    /// If someone else has cordoned the node before the drain, a later cordon revives that annotation. So `Drained` is no proof that
+    /// the node has no pods.
     pub fn cordon(&self, by: Drainer) -> Cordon {
-        match self.annotation(by.annotation()).split(',').next() {
-            _ if !self.spec.unschedulable => Cordon::None,
+        let note = self.annotation(by.annotation());
+        let is_outdated = !note.ends_with(",keep") && self.has_foreign_cordon(by);
+        if !self.spec.unschedulable || is_outdated {
+            return Cordon::None;
+        }
+        match note.split(',').next() {
             Some("draining") => Cordon::Draining,
             Some("drained") => Cordon::Drained,
             _ => Cordon::None,
         }
+    }
+
+    /// Returns true if the API server has recorded that the cordon and the annotation of `by` come from different clients.
+    fn has_foreign_cordon(&self, by: Drainer) -> bool {
+        let note = format!("f:{}", by.annotation());
+        let fields = self.metadata.managed_fields.iter().map(|it| &it.fields_v1);
+        let mut cordons =
+            fields.filter(|it| it["f:spec"]["f:unschedulable"].is_object()).peekable();
+        cordons.peek().is_some()
+            && cordons.all(|it| it["f:metadata"]["f:annotations"][&note].is_null())
     }
 
     /// Returns the patch that records the progress of a drain and sets the cordon. A node that someone else had already cordoned stays

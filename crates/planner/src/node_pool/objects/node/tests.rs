@@ -75,6 +75,26 @@ fn keeps_cordon_of_others() {
 }
 
 #[test]
+fn ignores_note_of_cordon_that_was_lifted() {
+    let marked = json!({ "f:annotations": { "f:terraform-ha.io/maintenance": {} } });
+    let cordon = json!({ "f:unschedulable": {} });
+    let own = json!([{ "fieldsV1": { "f:metadata": marked, "f:spec": cordon } }]);
+    let renewed =
+        json!([{ "fieldsV1": { "f:metadata": marked } }, { "fieldsV1": { "f:spec": cordon } }]);
+    for (fields, expected, stays) in [(own, Cordon::Drained, false), (renewed, Cordon::None, true)]
+    {
+        let annotations = json!({ "terraform-ha.io/maintenance": "drained" });
+        let node = read(&json!({
+            "metadata": { "annotations": annotations, "managedFields": fields },
+            "spec": { "unschedulable": true },
+        }));
+        assert_eq!(node.cordon(Drainer::Maintenance), expected);
+        let finished = node.set_cordon(Drainer::Maintenance, Cordon::None);
+        assert_eq!(finished["spec"]["unschedulable"], stays);
+    }
+}
+
+#[test]
 fn finds_no_drift_in_released_node() {
     assert_eq!(read(&released()).register(&spec(NodeRegistration::default()), ADDRESS), None);
 }

@@ -178,7 +178,12 @@ impl Fleet {
             objects: Progress::Done,
             nodes: nodes.collect(),
         };
-        Observed { hosts: facts(&self.hosts), former: facts(&self.former), cluster: Some(cluster) }
+        Observed {
+            hosts: facts(&self.hosts),
+            former: facts(&self.former),
+            cluster: Some(cluster),
+            postponed: Vec::new(),
+        }
     }
 
     fn facts(&self, name: &Name, host: &Host) -> Facts {
