@@ -13,6 +13,7 @@
 )]
 
 mod agents;
+mod overrides;
 mod running_apply;
 
 mod availability;
@@ -33,6 +34,7 @@ mod examples;
 mod health;
 mod hosts;
 mod leases;
+mod lived_in;
 mod load_balancer;
 mod machines;
 mod matrix;

@@ -138,8 +138,8 @@ fn scale(story: &mut Story, hosts: Vec<usize>) {
     assert_eq!(story.processes(&staying, &SERVICES), before, "a service was restarted");
 }
 
-/// Upgrades etcd and Kubernetes in one apply. The later Kubernetes is a stand-in: the same binaries with another version, because a
-/// second build takes minutes. `control_plane::upgrades` has real ones.
+/// Upgrades etcd and Kubernetes, and rotates the encryption key, in one apply. The later Kubernetes is a stand-in: the same binaries with
+/// another version, because a second build takes minutes. `control_plane::upgrades` has real ones.
 pub(super) fn installs_patches(story: &mut Story) {
     let later = later_patch(KUBERNETES.as_str());
     relabel_kubernetes(
@@ -148,8 +148,10 @@ pub(super) fn installs_patches(story: &mut Story) {
     );
     story.set("etcd_version", &format!("{ETCD:?}"));
     story.set("kubernetes_version", &format!("{later:?}"));
+    story.set_second_key();
     story.carries_on(|story| drop(story.cluster.apply()));
     story.assert_whole();
+    story.lived_in.assert_intact();
     for host in story.hosts.iter().copied() {
         let member = story.cluster.etcdctl(host, &["endpoint", "status", "-w=json"]);
         assert!(member.contains(&format!("\"version\":\"{ETCD}\"")), "{member}");

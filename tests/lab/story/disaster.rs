@@ -8,10 +8,12 @@ use formats::backup::Manifest;
 use harness::guide::IDENTITY;
 use harness::lab::clients::{Clients, Place};
 use harness::lab::control_plane::LIMIT;
+use harness::lived_in::webhooks::{ON_SECRETS, State};
 use harness::processes::until_within;
 use serde_json::Value;
 
-use super::Story;
+use super::{RECOVERY, Story};
+use crate::lived_in::{NOT_ENCRYPTED, NOT_ENCRYPTED_TITLE};
 
 /// The copies of the snapshot and of the recovery bundle, in the working directory.
 const SAFE_PLACE: &str = "safe";
@@ -31,6 +33,7 @@ pub(super) fn takes_snapshot(story: &mut Story) {
     let revision = status.parse::<Value>().unwrap()["header"]["revision"].as_u64().unwrap();
 
     let every_minute = r#"schedule = "* * * * *", directory = "/srv/etcd", every_member = true"#;
+    story.set_second_key();
     story.set("backup", &format!("{{ {every_minute}, retention = {{ last = 24, daily = 7 }} }}"));
     story.carries_on(|story| {
         story.cluster.apply();
@@ -69,9 +72,11 @@ fn snapshots(story: &Story) -> Vec<Snapshot> {
     found
 }
 
-/// Replaces all hosts by empty machines, and recovers the cluster from the copies.
+/// Replaces all hosts by empty machines, and recovers the cluster from the copies. The webhooks are down until the endpoint works, as
+/// they would be if they ran in the cluster. The key was rotated, so the restore has to write all Secrets again, which has to wait.
 pub(super) fn recovers(story: &mut Story) {
     story.clients.stop();
+    story.lived_in.webhooks.set(State::Down);
     let old_kubeconfig = story.cluster.path("old-kubeconfig");
     fs::copy(story.cluster.path("kubeconfig"), &old_kubeconfig).unwrap();
     for host in &story.hosts {
@@ -89,8 +94,14 @@ pub(super) fn recovers(story: &mut Story) {
     story.set("recover_from", &format!("file(\"{SAFE_PLACE}/prod.age\")"));
     let mut apply = story.cluster.command(&["apply", "-auto-approve"]);
     apply.env("HA_RECOVERY_IDENTITY", IDENTITY);
-    story.cluster.output("apply", apply).succeeds();
+    let restore = story.cluster.output("apply", apply).succeeds();
+    restore.prints(NOT_ENCRYPTED_TITLE).prints("default/cave").prints(ON_SECRETS);
+    story.lived_in.assert_intact();
+    story.cluster.run(&["plan", "-detailed-exitcode"]).exits_with(2);
+    story.cluster.until_healthy(RECOVERY).prints(NOT_ENCRYPTED);
 
+    story.lived_in.webhooks.set(State::Up);
+    story.cluster.apply().never_prints(NOT_ENCRYPTED_TITLE);
     story.ledger.trust_new_ca(&story.cluster, story.hosts[0]);
     story.assert_whole();
     let read = "get secret cave -o go-template={{.data.word|base64decode}}";

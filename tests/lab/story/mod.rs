@@ -1,5 +1,6 @@
 //! The promises of the README, as one story on lab hosts. The last release creates the README's cluster, and today's provider takes it
-//! through failures, changes and a disaster, while real clients use it.
+//! through failures, changes and a disaster, while real clients use it. From the takeover on, it has the policy, the webhooks and the other
+//! objects of a cluster that people live in.
 //!
 //! `CHAPTER=grows` runs one chapter alone, after the chapter that it needs, on a cluster that today's provider creates. The time bounds
 //! only separate a working failover from a broken one; `availability` has the tight bounds.
@@ -22,11 +23,12 @@ use harness::guide::RECIPIENT;
 use harness::lab::Lab;
 use harness::lab::clients::{Clients, Lap};
 use harness::lab::stacked::Stacked;
+use harness::lived_in::LivedIn;
 use harness::release::{self, Release};
 use harness::versions::{ETCD_PREVIOUS_PATCH, KUBERNETES};
-use harness::workspace::Workspace;
 
 use crate::etcd::client::Client;
+use crate::overrides::Overrides;
 
 /// The keys of the hosts in the configuration, in the order of their numbers in the lab.
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
@@ -75,26 +77,13 @@ struct Story {
     clients: Clients,
     /// A client of etcd that remembers every acknowledged write.
     ledger: Client,
+    lived_in: LivedIn,
     cluster: Stacked,
     /// The lab's numbers of the hosts that are in the configuration.
     hosts: Vec<usize>,
     overrides: Overrides,
     /// The person who was called when a host lost its power.
     on_call: Option<Colleague>,
-}
-
-/// The arguments of the module that differ from the README, as HCL by their names.
-#[derive(Default)]
-struct Overrides(BTreeMap<&'static str, String>);
-
-impl Overrides {
-    fn set(&mut self, at: &Workspace, argument: &'static str, value: &str) {
-        self.0.insert(argument, value.to_owned());
-        let lines: Vec<_> =
-            self.0.iter().map(|(name, value)| format!("{name} = {value}")).collect();
-        let module = format!("module \"control_plane\" {{\n{}\n}}\n", lines.join("\n"));
-        fs::write(at.path("override.tf"), module).unwrap();
-    }
 }
 
 #[test]
@@ -144,7 +133,7 @@ fn chapter<T>(name: &str, run: impl FnOnce() -> T) -> T {
 }
 
 impl Story {
-    /// Applies the README's configuration with a release, or with today's provider, and starts the clients.
+    /// Applies the README's configuration with a release, or with today's provider, furnishes the cluster, and starts the clients.
     fn create(mut cluster: Stacked, release: Option<&Release>) -> Self {
         if let Some(release) = release {
             cluster.use_release(release);
@@ -165,16 +154,22 @@ impl Story {
         overrides.set(&cluster, "kubernetes_version", &format!("\"{KUBERNETES}\""));
         cluster.run(&["init"]).succeeds();
         cluster.apply_until_clean().never_prints("its keys have no backup");
+        let lived_in = LivedIn::furnish(&cluster.path("kubeconfig"), cluster.lab.gateway());
 
         // At the full rate, five hosts need more than two cores, and the story would measure the machine.
         let clients = Clients::start_slowly(&cluster.path("kubeconfig"));
         let ledger = Client::start_slowly(&cluster, &(0..NAMES.len()).collect::<Vec<_>>());
-        Self { clients, ledger, cluster, hosts: vec![0, 1, 2], overrides, on_call: None }
+        Self { clients, ledger, lived_in, cluster, hosts: vec![0, 1, 2], overrides, on_call: None }
     }
 
     /// Sets an argument of the module.
     fn set(&mut self, argument: &'static str, value: &str) {
         self.overrides.set(&self.cluster, argument, value);
+    }
+
+    /// Configures the second encryption key. The next apply rotates to it, unless an earlier chapter has done so.
+    fn set_second_key(&mut self) {
+        self.set("rotations", "{ encryption_key = 2 }");
     }
 
     /// Configures these hosts, with the SSH host keys that they have now.
