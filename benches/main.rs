@@ -20,6 +20,7 @@ mod kubeadm;
 mod large;
 mod operations;
 mod restore;
+mod secrets;
 mod workers;
 
 // Their parts and helpers.
@@ -74,6 +75,7 @@ fn main() -> ExitCode {
         ["large"] => large::main(),
         ["operations"] => operations::main(),
         ["restore"] => restore::main(),
+        ["secrets"] => secrets::main(),
         ["workers"] => workers::main(),
         // Two benchmarks start this binary again, as a helper process.
         [relay::MODE, address] => relay::serve(address, growth::ROUND_TRIP),
