@@ -15,4 +15,5 @@ mod agent_services;
 mod gate;
 mod local_host;
 mod process;
+mod released;
 mod support;

@@ -5,10 +5,11 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 use harness::release::Release;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{HOSTS, NodesEnv};
 
+const RECORDS: &str = "var/lib/ha-agent/records";
 const MAINTENANCE_NOTE: &str = "var/lib/ha-agent/records/maintenance-host.notes";
 /// Prefixes of the paths that are captured.
 const CAPTURED: [&str; 12] = [
@@ -48,7 +49,8 @@ impl<'a> Capture<'a> {
         Self::is_requested().then_some(Self { cluster, fixtures })
     }
 
-    /// Runs `apply`, and saves the files that exist only meanwhile: the first host's maintenance notes, and the unfinished creates.
+    /// Runs `apply`, and saves the files that exist only meanwhile: the first host's maintenance notes and trials, and the unfinished
+    /// creates.
     pub(super) fn during(&self, apply: impl FnOnce() + Send) {
         let note = self.root(0).join(MAINTENANCE_NOTE);
         thread::scope(|scope| {
@@ -58,6 +60,7 @@ impl<'a> Capture<'a> {
                 for phase in ["Begun", "Ran"].iter().filter(|it| text.contains(**it)) {
                     self.write(&format!("maintenance/{phase}"), text.as_bytes());
                 }
+                self.save_trials();
                 self.save_inventory("unfinished");
                 thread::sleep(Duration::from_millis(200));
             }
@@ -81,6 +84,7 @@ impl<'a> Capture<'a> {
             self.write("monitor.json", report.as_bytes());
         }
         self.save_inventory("objects");
+        self.save_backup_fingerprint();
         self.save_pool_with_drift();
     }
 
@@ -99,6 +103,48 @@ impl<'a> Capture<'a> {
             );
         }
         operate("resume");
+    }
+
+    /// Saves the files that the release's commands write: the manifest of a copied snapshot, and a kubeconfig with its cached certificate.
+    pub(super) fn save_files_of_commands(&self, release: &Release) {
+        let at = &self.cluster.on.at;
+        let run = |line: &str| {
+            let arguments: Vec<_> = line.split(' ').collect();
+            at.output(line, at.command_of_provider_in(release.provider(), &arguments)).succeeds();
+        };
+        run(&format!("snapshot --yes --output {}", at.path("copy").display()));
+        self.write("copy.manifest.json", &fs::read(at.path("copy.manifest.json")).unwrap());
+
+        run(&format!("kubeconfig --exec --user on-call --output {}", at.path("exec").display()));
+        let text = fs::read_to_string(at.path("exec")).unwrap();
+        let text = text.replace(release.provider().to_str().unwrap(), "/release");
+        self.write("exec-kubeconfig", text.as_bytes());
+        self.save_inventory("credentials");
+    }
+
+    /// Saves the records of the first host's trials.
+    fn save_trials(&self) {
+        for entry in fs::read_dir(self.root(0).join(RECORDS)).into_iter().flatten().flatten() {
+            let content = fs::read(entry.path()).unwrap_or_default();
+            if entry.path().extension().is_some_and(|it| it == "trial") && !content.is_empty() {
+                self.write(&format!("trials/{}", entry.file_name().display()), &content);
+            }
+        }
+    }
+
+    /// Saves the key and the value with which etcd has the fingerprint of the backup's settings.
+    fn save_backup_fingerprint(&self) {
+        // The keys of the provider begin with NUL, which no argument can contain. They come first, and there are few of them.
+        let keys = self
+            .cluster
+            .on
+            .etcdctl_of("store", 0, &["get", "", "--from-key", "--limit=5"])
+            .unwrap();
+        let mut lines = keys.lines().skip_while(|it| !it.contains("/backup-settings/"));
+        if let (Some(key), Some(value)) = (lines.next(), lines.next()) {
+            let entry = json!({ "key": key, "value": value });
+            self.write("backup-fingerprint.json", format!("{entry}\n").as_bytes());
+        }
     }
 
     /// Saves a directory of the inventory on the machine that runs Terraform.

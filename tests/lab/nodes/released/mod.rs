@@ -88,6 +88,16 @@ mod soak {
             is_corrected: true,
         });
     }
+
+    #[test]
+    fn updates_09c6cdf3_without_drain_or_restart() {
+        updates(&Released {
+            commit: "09c6cdf3",
+            etcd: "3.7.4",
+            kubernetes: "1.34.3",
+            is_corrected: true,
+        });
+    }
 }
 
 fn updates(released: &Released) {
@@ -178,6 +188,7 @@ fn build_cluster(env: &mut NodesEnv<'_>, release: &Release, fixtures: &Path) {
     if let Some(capture) = capture {
         capture.save();
         capture.save_marks(release);
+        capture.save_files_of_commands(release);
     }
 
     env.kubectl(&format!("create deployment sample --image={IMAGE} --replicas=2"));
