@@ -20,7 +20,7 @@ spec:
       containers: [{name: web, image: registry.example.test/web}]
 ";
 
-mod ci {
+mod soak {
     use super::*;
 
     #[test]

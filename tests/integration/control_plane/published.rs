@@ -77,12 +77,6 @@ mod ci {
         passes(Engine::Tofu, &["mock", "nodes", "plan", "refuse"]);
     }
 
-    /// Omits `refuse`, because variable validation is the same in both engines. The plans are checked with both.
-    #[test]
-    fn passes_module_tests_with_terraform() {
-        passes(Engine::Terraform, &["mock", "nodes", "plan"]);
-    }
-
     #[test]
     fn validates_module_usage() {
         for engine in [Engine::Terraform, Engine::Tofu] {
@@ -126,6 +120,12 @@ mod ci {
 
 mod soak {
     use super::*;
+
+    /// Omits `refuse`, because variable validation is the same in both engines. The plans are checked with both.
+    #[test]
+    fn passes_module_tests_with_terraform() {
+        passes(Engine::Terraform, &["mock", "nodes", "plan"]);
+    }
 
     #[test]
     fn runs_local_example() {

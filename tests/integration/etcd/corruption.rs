@@ -63,30 +63,42 @@ mod ci {
     use super::*;
 
     #[test]
-    fn rebuilds_corrupt_follower() {
-        rebuilds_only_corrupt_member(1);
-    }
-
-    #[test]
     fn rebuilds_corrupt_leader() {
         rebuilds_only_corrupt_member(0);
     }
 
     #[test]
-    fn does_not_copy_corrupt_leader_without_alarm() {
-        let Some(on) = &Local::new(Engine::Terraform) else { return };
-        let [leader, follower, _] = create(on, UNCHECKED);
+    fn restores_latest_from_before_alarm() {
+        let Some(on) = &Local::new(Engine::Tofu) else { return };
+        let [leader, ..] = create(on, CHECKED);
+        let back_up = |trigger: u8| {
+            let backup = format!(
+                "resource \"ha_etcd_backup\" \"this\" {{\n  name = \"x\"\n  cluster = ha_etcd_cluster.this.access\n  \
+                 schedule = \"0 0 1 1 *\"\n  directory = \"/srv/etcd\"\n  retention = {{ last = 3 }}\n  triggers = {{ it = {trigger} }}\n}}\n"
+            );
+            fs::write(on.path("backup.tf"), backup).unwrap();
+            // A refresh would plan the repair of the member.
+            on.run(&["apply", "-auto-approve", "-refresh=false"])
+        };
+        back_up(1).succeeds();
         change_fruit(on, leader);
-        let members = [leader, follower, "d"];
-        on.spec(&members, UNCHECKED);
-        on.apply_fails()
-            .prints(&format!("remove {leader} from the cluster"))
-            .prints("the new plan will show this step");
-        on.apply_until_clean();
-        for node in members {
+        wait_for_alarm(on, leader);
+        back_up(2).succeeds();
+        let flags: Vec<_> = manifests(on).iter().map(|it| it.0["corrupt_alarm"] == true).collect();
+        assert_eq!(flags, [false, true]);
+
+        let restore =
+            "restore = { generation = 1, directory = \"/srv/etcd\", discard_current_data = true }";
+        on.spec(&ABC, &format!("{CHECKED}\n  {restore}"));
+        on.apply().prints("is skipped: it was taken while etcd had a CORRUPT alarm");
+        for node in ABC {
             holds_the_fruit(on, node);
         }
     }
+}
+
+mod soak {
+    use super::*;
 
     #[test]
     fn lets_operator_choose_without_majority() {
@@ -117,32 +129,24 @@ mod ci {
     }
 
     #[test]
-    fn restores_latest_from_before_alarm() {
-        let Some(on) = &Local::new(Engine::Tofu) else { return };
-        let [leader, ..] = create(on, CHECKED);
-        let back_up = |trigger: u8| {
-            let backup = format!(
-                "resource \"ha_etcd_backup\" \"this\" {{\n  name = \"x\"\n  cluster = ha_etcd_cluster.this.access\n  \
-                 schedule = \"0 0 1 1 *\"\n  directory = \"/srv/etcd\"\n  retention = {{ last = 3 }}\n  triggers = {{ it = {trigger} }}\n}}\n"
-            );
-            fs::write(on.path("backup.tf"), backup).unwrap();
-            // A refresh would plan the repair of the member.
-            on.run(&["apply", "-auto-approve", "-refresh=false"])
-        };
-        back_up(1).succeeds();
+    fn does_not_copy_corrupt_leader_without_alarm() {
+        let Some(on) = &Local::new(Engine::Terraform) else { return };
+        let [leader, follower, _] = create(on, UNCHECKED);
         change_fruit(on, leader);
-        wait_for_alarm(on, leader);
-        back_up(2).succeeds();
-        let flags: Vec<_> = manifests(on).iter().map(|it| it.0["corrupt_alarm"] == true).collect();
-        assert_eq!(flags, [false, true]);
-
-        let restore =
-            "restore = { generation = 1, directory = \"/srv/etcd\", discard_current_data = true }";
-        on.spec(&ABC, &format!("{CHECKED}\n  {restore}"));
-        on.apply().prints("is skipped: it was taken while etcd had a CORRUPT alarm");
-        for node in ABC {
+        let members = [leader, follower, "d"];
+        on.spec(&members, UNCHECKED);
+        on.apply_fails()
+            .prints(&format!("remove {leader} from the cluster"))
+            .prints("the new plan will show this step");
+        on.apply_until_clean();
+        for node in members {
             holds_the_fruit(on, node);
         }
+    }
+
+    #[test]
+    fn rebuilds_corrupt_follower() {
+        rebuilds_only_corrupt_member(1);
     }
 }
 

@@ -126,20 +126,6 @@ mod ci {
     }
 
     #[test]
-    fn refuses_outvoted_survivor() {
-        const CHECKED: &str = "extra_args = [\"--corrupt-check-time=1s\"]";
-        let Some(on) = &create(CHECKED) else { return };
-        change_fruit(on, "c");
-        wait_for_alarm(on, "c");
-        on.plan().prints("c: the member's data differs");
-
-        configure(on, &["a", "b"], &format!("{CHECKED}\n{FROM_SURVIVOR}"));
-        on.apply_fails()
-            .prints(LOST_QUORUM)
-            .prints("the data of c differs from that of a majority");
-    }
-
-    #[test]
     fn compares_survivor_without_alarm() {
         let Some(on) = &create("") else { return };
         change_fruit(on, "c");
@@ -152,6 +138,35 @@ mod ci {
             holds_the_fruit(on, node);
         }
     }
+
+    #[test]
+    fn refuses_to_move_entries_while_their_ids_are_removed() {
+        let Some(on) = &create("") else { return };
+        let element = |key: &str, node: &str| on.element(key, on.address(node));
+        let members = [element("a", "a"), element("b", "d"), element("c", "e")].concat();
+        on.config(&format!(
+            "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"prod\"\n  version = \"{ETCD}\"\n  members = {{\n{members}  }}\n}}\n"
+        ));
+        on.plan_fails().prints(LOST_QUORUM).prints("the machines of b, c");
+    }
+
+    #[test]
+    fn warns_of_tainted_cluster_with_protection() {
+        let Some(on) = &create("") else { return };
+        let mark = |verb: &str| {
+            let mut command = on.bare();
+            command.args([verb, "ha_etcd_cluster.this"]);
+            on.output(verb, command).succeeds();
+        };
+        mark("taint");
+        on.plan().prints("the apply is expected to fail").prints("`terraform untaint`");
+        mark("untaint");
+        on.plan_is_empty();
+    }
+}
+
+mod soak {
+    use super::*;
 
     #[test]
     fn refuses_latest_snapshot_on_replaced_machine() {
@@ -182,27 +197,16 @@ mod ci {
     }
 
     #[test]
-    fn refuses_to_move_entries_while_their_ids_are_removed() {
-        let Some(on) = &create("") else { return };
-        let element = |key: &str, node: &str| on.element(key, on.address(node));
-        let members = [element("a", "a"), element("b", "d"), element("c", "e")].concat();
-        on.config(&format!(
-            "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"prod\"\n  version = \"{ETCD}\"\n  members = {{\n{members}  }}\n}}\n"
-        ));
-        on.plan_fails().prints(LOST_QUORUM).prints("the machines of b, c");
-    }
+    fn refuses_outvoted_survivor() {
+        const CHECKED: &str = "extra_args = [\"--corrupt-check-time=1s\"]";
+        let Some(on) = &create(CHECKED) else { return };
+        change_fruit(on, "c");
+        wait_for_alarm(on, "c");
+        on.plan().prints("c: the member's data differs");
 
-    #[test]
-    fn warns_of_tainted_cluster_with_protection() {
-        let Some(on) = &create("") else { return };
-        let mark = |verb: &str| {
-            let mut command = on.bare();
-            command.args([verb, "ha_etcd_cluster.this"]);
-            on.output(verb, command).succeeds();
-        };
-        mark("taint");
-        on.plan().prints("the apply is expected to fail").prints("`terraform untaint`");
-        mark("untaint");
-        on.plan_is_empty();
+        configure(on, &["a", "b"], &format!("{CHECKED}\n{FROM_SURVIVOR}"));
+        on.apply_fails()
+            .prints(LOST_QUORUM)
+            .prints("the data of c differs from that of a majority");
     }
 }

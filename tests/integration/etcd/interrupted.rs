@@ -16,7 +16,7 @@ use crate::engines::for_each_engine;
 for_each_engine! {
     with Local::new;
     cleans_up_after_interrupt: terraform in ci, tofu in soak;
-    cleans_up_after_killed_provider: terraform in ci;
+    cleans_up_after_killed_provider: terraform in soak;
 }
 
 const LIMIT: Duration = Duration::from_mins(3);

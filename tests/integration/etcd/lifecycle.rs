@@ -10,8 +10,8 @@ use crate::etcd::snapshots;
 
 for_each_engine! {
     with Local::new;
-    creates_changes_repairs_and_destroys: terraform in test, tofu in ci;
-    adds_and_removes_members: terraform in ci, tofu in soak;
+    creates_changes_repairs_and_destroys: terraform in test, tofu in soak;
+    adds_and_removes_members: terraform in soak, tofu in soak;
     reports_lost_quorum: terraform in ci, tofu in soak;
     names_attribute_of_each_refusal: terraform in ci, tofu in soak;
 }

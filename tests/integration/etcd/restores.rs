@@ -15,7 +15,7 @@ use crate::etcd::repairs::end;
 
 for_each_engine! {
     with Local::new;
-    restores_deleted_keys: terraform in ci, tofu in soak;
+    restores_deleted_keys: terraform in soak, tofu in soak;
     restores_two_then_all_hosts: terraform in soak;
 }
 

@@ -10,7 +10,7 @@ use crate::engines::for_each_engine;
 
 for_each_engine! {
     with Local::new;
-    accepts_writes_after_quota_is_raised: terraform in ci, tofu in soak;
+    accepts_writes_after_quota_is_raised: terraform in soak, tofu in soak;
 }
 
 const ABC: [&str; 3] = ["a", "b", "c"];

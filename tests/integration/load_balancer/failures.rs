@@ -12,7 +12,7 @@ for_each_engine! {
     with Workspace::new;
     names_attribute_of_each_refusal: terraform in ci, tofu in soak;
     rolls_back_failed_node: terraform in ci, tofu in soak;
-    keeps_foreign_files: terraform in ci, tofu in soak;
+    keeps_foreign_files: terraform in soak, tofu in soak;
     works_without_ready_backends: terraform in ci, tofu in soak;
 }
 

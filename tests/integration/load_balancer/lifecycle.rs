@@ -11,9 +11,9 @@ use crate::load_balancer::workspace::Workspace;
 for_each_engine! {
     with Workspace::new;
     creates_changes_repairs_and_destroys: terraform in test, tofu in soak;
-    adds_and_removes_nodes: terraform in ci, tofu in soak;
+    adds_and_removes_nodes: terraform in soak, tofu in soak;
     imports_after_lost_state: terraform in ci, tofu in soak;
-    reads_status_without_failing: terraform in ci, tofu in soak;
+    reads_status_without_failing: terraform in soak, tofu in soak;
 }
 
 pub(super) fn serves(on: &Workspace, node: &str, names: &[&str]) {

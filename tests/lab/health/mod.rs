@@ -44,15 +44,19 @@ struct Cluster<'a> {
     config: Published<'a>,
 }
 
-#[test]
-fn reports_and_repairs_sample_of_failures() {
-    let sample =
-        ["etcd: damaged WAL", "haproxy: cut off", "kube-scheduler: frozen", "keepalived: disabled"];
-    run(all_cells(), &sample);
-}
-
 mod soak {
     use super::*;
+
+    #[test]
+    fn reports_and_repairs_sample_of_failures() {
+        let sample = [
+            "etcd: damaged WAL",
+            "haproxy: cut off",
+            "kube-scheduler: frozen",
+            "keepalived: disabled",
+        ];
+        run(all_cells(), &sample);
+    }
 
     #[test]
     fn reports_and_repairs_even_cells() {

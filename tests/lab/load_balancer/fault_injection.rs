@@ -12,12 +12,6 @@ use crate::running_apply::{Kills, killed_after_steps};
 const MAX_RUNS: usize = 40;
 const LIMIT: Duration = Duration::from_mins(2);
 
-/// Kills the provider after the first two steps of each operation.
-#[test]
-fn continues_after_killed_provider() {
-    inject_faults(Engine::Terraform, |run| run < 2);
-}
-
 fn inject_faults(engine: Engine, chosen: fn(usize) -> bool) {
     let Some(on) = Front::new(engine, 4) else { return };
     let other = [LBS[0], ("lb3", 2)];
@@ -55,6 +49,12 @@ fn inject_faults(engine: Engine, chosen: fn(usize) -> bool) {
 
 mod soak {
     use super::*;
+
+    /// Kills the provider after the first two steps of each operation.
+    #[test]
+    fn continues_after_killed_provider() {
+        inject_faults(Engine::Terraform, |run| run < 2);
+    }
 
     /// Kills the provider after every step of each operation. Takes minutes.
     #[test]

@@ -73,33 +73,6 @@ fn assert_serves_fruit(on: &Cluster, hosts: [usize; 3], fruit: &str) {
     }
 }
 
-#[test]
-fn keeps_member_whose_volume_moves() {
-    let Some(on) = &Cluster::new(Engine::Tofu, 3) else { return };
-    let configure = |id: &str| {
-        let ids = ["i-a", id, "i-c"].map(|it| format!("instance_id = {it:?}"));
-        let member = |(host, key)| Written { key, host, of_host: &ids[host], of_member: "" };
-        let members: Vec<_> = ["a", "b", "c"].into_iter().enumerate().map(member).collect();
-        on.spec_of(ETCD, &members, UNPROTECTED);
-    };
-    configure("i-1");
-    on.at.apply();
-    on.etcdctl(0, &["put", "fruit", "apple"]);
-    let members = on.etcdctl(0, &["member", "list"]);
-
-    configure("i-2");
-    on.at.run(&["plan", "-out=saved"]).succeeds();
-    on.lab.cut_power(1);
-    let [mounted, volume] = [on.lab.hosts[1].root().join("var/lib/etcd"), on.at.path("volume")]
-        .map(|it| it.display().to_string());
-    run("cp", &["-a", &mounted, &volume]).unwrap();
-    on.lab.rebuild(1);
-    run("cp", &["-a", &volume, &mounted]).unwrap();
-    on.at.run(&["apply", "saved"]).succeeds();
-    assert_serves_fruit(on, [0, 1, 2], "apple");
-    assert_eq!(on.etcdctl(0, &["member", "list"]), members);
-}
-
 fn configure_control_plane(on: &Cluster, entries: &str, more: &str) {
     let (machines, address) = (machines(on, entries), on.lab.address(1));
     on.at.config(&format!(
@@ -132,6 +105,33 @@ resource "ha_kubeconfig_file" "admin" {{
 
 mod soak {
     use super::*;
+
+    #[test]
+    fn keeps_member_whose_volume_moves() {
+        let Some(on) = &Cluster::new(Engine::Tofu, 3) else { return };
+        let configure = |id: &str| {
+            let ids = ["i-a", id, "i-c"].map(|it| format!("instance_id = {it:?}"));
+            let member = |(host, key)| Written { key, host, of_host: &ids[host], of_member: "" };
+            let members: Vec<_> = ["a", "b", "c"].into_iter().enumerate().map(member).collect();
+            on.spec_of(ETCD, &members, UNPROTECTED);
+        };
+        configure("i-1");
+        on.at.apply();
+        on.etcdctl(0, &["put", "fruit", "apple"]);
+        let members = on.etcdctl(0, &["member", "list"]);
+
+        configure("i-2");
+        on.at.run(&["plan", "-out=saved"]).succeeds();
+        on.lab.cut_power(1);
+        let [mounted, volume] = [on.lab.hosts[1].root().join("var/lib/etcd"), on.at.path("volume")]
+            .map(|it| it.display().to_string());
+        run("cp", &["-a", &mounted, &volume]).unwrap();
+        on.lab.rebuild(1);
+        run("cp", &["-a", &volume, &mounted]).unwrap();
+        on.at.run(&["apply", "saved"]).succeeds();
+        assert_serves_fruit(on, [0, 1, 2], "apple");
+        assert_eq!(on.etcdctl(0, &["member", "list"]), members);
+    }
 
     #[test]
     fn replaces_all_machines_only_with_snapshot_that_stays() {

@@ -67,52 +67,65 @@ const OPERATIONS: [(&str, &str, &str); 4] = [
     ("destroy", "destroy -auto-approve -refresh=false", ""),
 ];
 
-#[test]
-fn names_cause_in_every_operation() {
-    let Some(lab) = Lab::with_nodes(3) else { return };
-    let on = Cluster::in_lab(lab, Engine::Terraform);
-    on.offer_of("node", KUBERNETES.as_str());
-    let (lab, at) = (&on.lab, &on.at);
-    let mut variables = json!({ "hosts": { "a": lab.address(0), "b": lab.address(1), "c": lab.address(2) }, "node_pool": pool() });
-    let references = ["ha_etcd_cluster", "ha_control_plane", "ha_load_balancer"]
-        .map(|it| format!("{it}.this[\"prod\"].access"));
-    configure(at, &variables, references);
-    at.apply();
-    variables["links"] = at.state()["outputs"]["links"]["value"].clone();
-    let links = || ["etcd", "control_plane", "load_balancer"].map(|it| format!("var.links.{it}"));
-    // This apply removes the dependencies from the state.
-    configure(at, &variables, links());
-    at.apply();
-    let mut state = at.state();
-    // The private state has the host keys that the first apply has pinned.
-    for resource in state["resources"].as_array_mut().unwrap() {
-        resource["instances"][0].as_object_mut().unwrap().remove("private");
-    }
+mod soak {
+    use super::*;
 
-    fs::write(lab.directory().join("empty"), "").unwrap();
-    run(
-        "ssh-keygen",
-        &["-q", "-t", "ed25519", "-N", "", "-f", lab.directory().join("wrong").to_str().unwrap()],
-    )
-    .unwrap();
-    for host in 0..3 {
-        lab.ssh(host, "echo 'Defaults:ops requiretty' >/etc/sudoers.d/tty && systemctl stop kubelet kube-apiserver-prod; true");
-    }
-    thread::scope(|scope| {
-        for cause in &CAUSES {
-            let environment =
-                at.environment.iter().filter(|it| it.0 == "HA_AGENT_DIRECTORY").cloned();
-            let mut at = cause.workspace(lab);
-            at.environment.extend(environment);
-            configure(&at, &variables, links());
-            let state = &state;
-            scope.spawn(move || {
-                cause.check_operations(&at, state);
-                cause.check_commands(&at, lab);
-                cause.check_imports(&at, lab);
-            });
+    #[test]
+    fn names_cause_in_every_operation() {
+        let Some(lab) = Lab::with_nodes(3) else { return };
+        let on = Cluster::in_lab(lab, Engine::Terraform);
+        on.offer_of("node", KUBERNETES.as_str());
+        let (lab, at) = (&on.lab, &on.at);
+        let mut variables = json!({ "hosts": { "a": lab.address(0), "b": lab.address(1), "c": lab.address(2) }, "node_pool": pool() });
+        let references = ["ha_etcd_cluster", "ha_control_plane", "ha_load_balancer"]
+            .map(|it| format!("{it}.this[\"prod\"].access"));
+        configure(at, &variables, references);
+        at.apply();
+        variables["links"] = at.state()["outputs"]["links"]["value"].clone();
+        let links =
+            || ["etcd", "control_plane", "load_balancer"].map(|it| format!("var.links.{it}"));
+        // This apply removes the dependencies from the state.
+        configure(at, &variables, links());
+        at.apply();
+        let mut state = at.state();
+        // The private state has the host keys that the first apply has pinned.
+        for resource in state["resources"].as_array_mut().unwrap() {
+            resource["instances"][0].as_object_mut().unwrap().remove("private");
         }
-    });
+
+        fs::write(lab.directory().join("empty"), "").unwrap();
+        run(
+            "ssh-keygen",
+            &[
+                "-q",
+                "-t",
+                "ed25519",
+                "-N",
+                "",
+                "-f",
+                lab.directory().join("wrong").to_str().unwrap(),
+            ],
+        )
+        .unwrap();
+        for host in 0..3 {
+            lab.ssh(host, "echo 'Defaults:ops requiretty' >/etc/sudoers.d/tty && systemctl stop kubelet kube-apiserver-prod; true");
+        }
+        thread::scope(|scope| {
+            for cause in &CAUSES {
+                let environment =
+                    at.environment.iter().filter(|it| it.0 == "HA_AGENT_DIRECTORY").cloned();
+                let mut at = cause.workspace(lab);
+                at.environment.extend(environment);
+                configure(&at, &variables, links());
+                let state = &state;
+                scope.spawn(move || {
+                    cause.check_operations(&at, state);
+                    cause.check_commands(&at, lab);
+                    cause.check_imports(&at, lab);
+                });
+            }
+        });
+    }
 }
 
 fn configure(at: &Workspace, variables: &Value, [etcd, control_plane, load_balancer]: [String; 3]) {
