@@ -89,7 +89,8 @@ pub(super) fn moves_endpoint(scene: &mut Scene) {
 pub(super) fn replaces_hosts(scene: &mut Scene) {
     scene.set_hosts(&[0, 3], &[0, 3, BALANCER]);
     scene.workers = vec![1, 2, 4];
-    scene.apply(WhileDown::PostponesNodes);
+    // The webhook is not asked about a new Node.
+    scene.apply(WhileDown::Completes);
     assert_eq!(scene.on.members(3).len(), 3);
 
     scene.set_hosts(&[3], &[3]);

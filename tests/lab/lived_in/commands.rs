@@ -63,7 +63,8 @@ pub(super) fn maintains_hosts(scene: &mut Scene) {
 fn suspends_and_resumes(scene: &Scene, worker: usize) {
     if scene.has_webhooks_down() {
         let before = scene.kubelets();
-        for verb in ["suspend", "maintain --reboot"] {
+        // A failed suspension stays recorded until it is repeated, and no maintenance begins meanwhile.
+        for verb in ["maintain --reboot", "suspend"] {
             let line = format!("{verb} w{worker} --yes --drain-timeout {SHORT_DRAIN}");
             scene.operate(|| run(scene, &line)).fails().prints(ON_NODES);
         }

@@ -34,7 +34,7 @@ pub(super) fn rotates_cas(scene: &mut Scene) {
     scene.rotations.extend([("ca", 2), ("front_proxy_ca", 2)]);
     scene.set("etcd_rotations", "{ ca = 2 }");
     scene.pool["kubelet"]["max_pods"] = 50.into();
-    scene.apply(WhileDown::StopsAtDrain);
+    scene.apply(WhileDown::PostponesRollout);
     assert_eq!(scene.kubectl("get nodes -o jsonpath={.items[*].status.capacity.pods}"), "50 50");
     assert_eq!(cas(scene, "configmap/kube-root-ca.crt"), 2);
     assert_eq!(cas(scene, &published), 1);
@@ -46,7 +46,7 @@ pub(super) fn rotates_cas(scene: &mut Scene) {
     scene.restart_system_pods();
     plan.prints(&format!("{NAMESPACE}/kube-root-ca.crt"));
 
-    scene.apply(WhileDown::StopsAtDrain);
+    scene.apply(WhileDown::PostponesRollout);
     assert_eq!(cas(scene, "configmap/kube-root-ca.crt"), 1);
     scene.until_pods_run();
 }

@@ -23,19 +23,21 @@ const RECOVERY: Duration = Duration::from_mins(1);
 /// The lab's number of the second load balancer, which a virtual IP needs.
 pub(super) const BALANCER: usize = 5;
 
-/// The drain timeout of a rollout that is expected to fail.
+/// The timeout of a drain that is expected to be refused.
 pub(super) const SHORT_DRAIN: &str = "5s";
 
 /// The result of an apply while the webhooks are down. While they are up, each apply completes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum WhileDown {
-    /// The apply writes no Secret and no Node.
+    /// The apply writes nothing that a webhook guards.
     Completes,
     /// The apply succeeds with a warning, and a later one writes the Secrets.
     PostponesSecrets,
     /// The apply succeeds with a warning, and a later one writes the Nodes.
     PostponesNodes,
-    /// The apply cannot cordon a node, and fails without restarting any.
+    /// The apply cannot cordon a node, and succeeds with a warning without restarting any.
+    PostponesRollout,
+    /// The apply cannot cordon a node that it has to remove or maintain, and fails without stopping any.
     StopsAtDrain,
 }
 
@@ -144,7 +146,9 @@ impl Scene {
     #[track_caller]
     pub(super) fn begin(&mut self, expected: WhileDown) -> Run {
         let expected = if self.has_webhooks_down() { expected } else { WhileDown::Completes };
-        self.write_settings(if expected == WhileDown::StopsAtDrain { SHORT_DRAIN } else { "2m" });
+        let cannot_drain =
+            matches!(expected, WhileDown::PostponesRollout | WhileDown::StopsAtDrain);
+        self.write_settings(if cannot_drain { SHORT_DRAIN } else { "2m" });
         self.operate(|| match expected {
             WhileDown::Completes => {
                 let run = self.run_apply().succeeds();
@@ -160,6 +164,13 @@ impl Scene {
             WhileDown::PostponesNodes => {
                 let run = self.run_apply().succeeds().prints(ON_NODES);
                 self.on.run(&["plan", "-detailed-exitcode"]).exits_with(2);
+                run
+            }
+            WhileDown::PostponesRollout => {
+                let before = self.kubelets();
+                let run = self.run_apply().succeeds().prints(ON_NODES);
+                self.on.run(&["plan", "-detailed-exitcode"]).exits_with(2);
+                assert_eq!(self.kubelets(), before, "a kubelet was restarted without a drain");
                 run
             }
             WhileDown::StopsAtDrain => {
@@ -248,6 +259,9 @@ impl Scene {
     /// Brings the cluster back to an empty plan after a failed chapter.
     pub(super) fn repair(&mut self) {
         self.lived_in.webhooks.set(State::Up);
+        for worker in &self.workers {
+            self.on.subcommand(&["resume", &format!("w{worker}"), "--yes"]);
+        }
         self.write_settings("2m");
         self.run_apply().succeeds();
         for worker in &self.workers {
