@@ -161,8 +161,9 @@ async fn restarts_only_nodes_that_restore_has_not_stopped() {
 /// The snapshot may have Secrets of a key that the API server was started without.
 #[tokio::test(start_paused = true)]
 async fn restarts_after_restore_for_older_encryption_keys() {
-    let (machines, mut engine) = created("a1", &[1]).await;
-    let mut config = with_members("a1", &[1]);
+    // The rewrite asks etcd for its size, and only the member with this number answers.
+    let (machines, mut engine) = created("a1", &[9]).await;
+    let mut config = with_members("a1", &[9]);
     config["rotations"] = json!({"encryption_key": 2});
     finishes(&machines, &mut engine, &config).await;
     machines.host(HOSTS[0]).crash(UNIT);
