@@ -25,7 +25,12 @@ fn quota(size: u64) -> String {
 
 /// Writes until writes are refused.
 fn fill(on: &Local) {
-    let value = "x".repeat(100_000);
+    fill_with(on, 100_000);
+}
+
+/// Writes values of this size until writes are refused.
+fn fill_with(on: &Local, bytes: usize) {
+    let value = "x".repeat(bytes);
     let is_refused = |number: u32| {
         let key = format!("key-{}", number % 10);
         let output = on.command_of("a", &["put", &key, &value]).output().unwrap();
@@ -80,7 +85,8 @@ mod ci {
         let Some(on) = &Local::new(Engine::Terraform) else { return };
         on.spec(&["a"], &quota(4));
         on.apply();
-        fill(on);
+        // Large values may leave so many free pages that a defragmentation alone makes enough room.
+        fill_with(on, 20_000);
         let defragment = || on.subcommand(&["defragment", "--yes"]);
         defragment().exits_with(3).prints("etcd still refuses writes");
 
