@@ -241,8 +241,12 @@ impl World for ControlPlane<'_> {
             Observed { cutover: Box::pin(self.check_cutover()).await, ..self.assemble() };
         let next = self.next(&observed);
         self.round.planner_waits = matches!(next, Next::Wait(_));
-        if matches!(next, Next::Act(step) if step.stops_api_server()) {
-            observed.in_cluster.undecryptable = self.find_undecryptable().await;
+        match next {
+            Next::Act(step) if step.stops_api_server() => {
+                observed.in_cluster.undecryptable = self.find_undecryptable().await;
+            }
+            Next::Done => self.postpone_refused_election().await,
+            _ => {}
         }
         Ok(observed)
     }

@@ -104,13 +104,20 @@ impl ControlPlane<'_> {
         self.ask_any_server(|api| async move { undecryptable_secret(&api).await }).await
     }
 
-    /// Postpones the election if a lease stays vacant because a webhook or a policy refuses writes to it.
+    /// Looks for the cause if a lease stays vacant.
     pub(crate) async fn check_elections(&mut self) {
         if self.round.has_leaders() {
             self.postponed.remove(&ClusterWork::Election);
         }
-        let is_overdue = self.round.vacant_since.is_some_and(|it| ELECTION_LIMIT <= it.elapsed());
-        if !is_overdue || self.postponed.contains_key(&ClusterWork::Election) {
+        if self.round.vacant_since.is_some_and(|it| ELECTION_LIMIT <= it.elapsed()) {
+            self.postpone_refused_election().await;
+        }
+    }
+
+    /// Postpones the election if a lease is vacant, and a webhook or a policy refuses writes to it.
+    pub(crate) async fn postpone_refused_election(&mut self) {
+        if self.round.vacant_since.is_none() || self.postponed.contains_key(&ClusterWork::Election)
+        {
             return;
         }
         let refusal = self.ask_any_server(|api| async move { refused_lease(&api).await }).await;

@@ -165,13 +165,12 @@ async fn recovers_although_webhook_refuses_leases() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
     machines.programs().tenants.refuses_leases = true;
     let config = with_bundle(&json!(*BUNDLE));
-    engine.apply(&machines, Some(&config)).await.unwrap();
-    assert!(
-        engine.warnings.contains("The controllers cannot elect a leader"),
-        "{}",
-        engine.warnings
-    );
-    assert!(!engine.has_empty_plan(&machines, Some(&config)).await);
+    for _ in 0..2 {
+        engine.apply(&machines, Some(&config)).await.unwrap();
+        let warnings = &engine.warnings;
+        assert!(warnings.contains("The controllers cannot elect a leader"), "{warnings}");
+        assert!(!engine.has_empty_plan(&machines, Some(&config)).await);
+    }
 
     machines.programs().tenants.refuses_leases = false;
     engine.apply(&machines, Some(&config)).await.unwrap();
