@@ -28,6 +28,8 @@ async fn starts_service_once() {
         assert_eq!((states(&first), &first), ("loaded active running".to_owned(), &second));
         assert_eq!(host.running().len(), 3, "the other agent, one supervisor, one program");
         host.act(Action::Stop).await.unwrap();
+        // The next agent needs the lock of this one.
+        other.process.kill().await.unwrap();
     }
     assert_eq!(host.logs().await.matches("started\n").count(), 5);
 }
