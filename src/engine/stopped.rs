@@ -5,7 +5,7 @@ use std::error::Error;
 use host::HostError;
 use planner::Kind;
 use planner::name::List;
-use planner::trial::Regression;
+use planner::trial::Failure;
 
 use super::FleetKey;
 use super::preflight::{BlockedRoutes, PreflightError};
@@ -47,9 +47,9 @@ pub enum Stopped {
         /// Number of times that this run performed the step.
         times: usize,
     },
-    /// A host serves worse than before its change.
+    /// A changed host has failed its trial.
     #[error(transparent)]
-    Worse(Box<Regression>),
+    FailedTrial(Box<Failure>),
     /// The deadline passed.
     #[error("timed out waiting for {waiting_for}")]
     TimedOut {

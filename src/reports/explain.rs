@@ -34,7 +34,7 @@ pub(crate) fn explain(
 ) -> Diagnostic {
     let diag = with_causes(Diagnostic::error(summary, stopped), stopped.host_error(), unusable);
     match stopped {
-        Stopped::Refused(_) | Stopped::Worse(_) => diag.hint(saved),
+        Stopped::Refused(_) | Stopped::FailedTrial(_) => diag.hint(saved),
         Stopped::PreflightFailed(_) | Stopped::Disconnected(_) | Stopped::NewMachinesUnusable(_) => {
             diag.hint("Nothing was changed. Fix the problem above, then apply again.")
         }

@@ -14,7 +14,7 @@ use planner::Next;
 use planner::backup::{Drills, Leave, Observed, Refusal, Step, leave, next};
 use planner::health::Unusable;
 use planner::name::Name;
-use planner::trial::{Check, Outcome, Outcomes};
+use planner::trial::{Check, Outcome, Outcomes, Report};
 
 pub(super) use self::checks::health::check;
 pub use self::layout::{Destination, HostLayout, RunConfig};
@@ -149,14 +149,19 @@ impl World for Backups<'_> {
 
 /// The planner takes a snapshot with a new destination before it restarts any service, and that snapshot is the check.
 impl Tried for Backups<'_> {
-    fn changes_service(step: &Step) -> bool {
+    fn changes_service(_: &Observed, step: &Step, _: &FleetKey) -> bool {
         matches!(step, Step::Write(_))
     }
 
-    fn try_service(&self, _: &Observed, key: &FleetKey) -> impl Future<Output = Outcomes> + Send {
+    fn try_service(&self, _: &Observed, key: &FleetKey) -> impl Future<Output = Report> + Send {
         let outcome = self.snapshot_error.clone().map_or(Outcome::Passed, Outcome::Down);
-        let is_tested = self.run_config.needs_snapshot && self.observations.contains_key(key);
-        std::future::ready(is_tested.then_some((Check::Snapshot, outcome)).into_iter().collect())
+        std::future::ready(if !self.observations.contains_key(key) {
+            Report::NoAnswer
+        } else if self.run_config.needs_snapshot {
+            Report::single(Check::Snapshot, outcome)
+        } else {
+            Report::Checked(Outcomes::new())
+        })
     }
 
     fn locked_hosts(&mut self) -> (&mut Fleet, &Claim) {

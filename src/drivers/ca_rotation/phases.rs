@@ -14,18 +14,13 @@ use tokio::select;
 use tokio::time::timeout_at;
 
 use super::{CaSet, HostCas, Rotation, RotationFile, Seen, now, statuses};
-use crate::drivers::trial::{Mode, Trial, Tried, converge_on_trial};
+use crate::drivers::trial::{Trial, Tried, converge_on_trial};
 use crate::engine::{ApprovedChanges, Converged, Fleet, FleetKey, Run, Stopped};
 
 /// A world whose resource has CAs that can be rotated.
 pub trait Rotates: Tried {
     /// Observes the hosts without querying their services, because that would need a valid CA.
     fn observe_cas(&mut self) -> impl Future<Output = ()> + Send;
-
-    /// Returns true if a run that ended with this observation has left restarts or removals to the next apply.
-    fn has_postponed_work(&self, _: &Self::Observed) -> bool {
-        false
-    }
 
     /// Returns the hosts as they were last observed, and discards the credentials of the run. Returns `None` during a destroy.
     fn holders(&mut self) -> Option<Holders<'_>>;
@@ -98,12 +93,10 @@ pub async fn converge_with_rotation<W: Rotates>(
     }
     loop {
         let mut converged = converge_on_trial(world, run, trial).await;
-        let is_postponed =
-            converged.observed.as_ref().is_some_and(|it| world.has_postponed_work(it));
         let Some(mut holders) = world.holders() else { return converged };
         match &converged.stopped {
             // The next phase requires that every service runs with the CAs of this one.
-            None if is_postponed || trial.mode() == Mode::Undo => {}
+            None if trial.has_postponed_work() || trial.is_undo() => {}
             None => match holders.advance(run).await {
                 Ok(true) => continue,
                 Ok(false) => {}

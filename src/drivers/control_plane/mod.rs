@@ -17,6 +17,7 @@ mod postponed;
 mod run_config;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 
 use clients::kubernetes::Credentials;
 use host::HostError;
@@ -94,6 +95,12 @@ pub struct ControlPlane<'a> {
     postponed: BTreeMap<ClusterWork, PostponedWork>,
     /// True if this run has found certificates that no client accepts.
     had_invalid_certificates: bool,
+    /// True if this run has bound the administrators' group.
+    has_bound_administrators: bool,
+    /// True once no API server has admitted the test write of a trial.
+    refuses_test_write: AtomicBool,
+    /// The nodes whose failed trial this run undoes.
+    failed_trial: BTreeSet<FleetKey>,
     /// The limits of the run, for a step that may take long.
     run: Option<Run>,
 }
@@ -123,6 +130,9 @@ impl<'a> ControlPlane<'a> {
             failed: BTreeMap::new(),
             postponed: BTreeMap::new(),
             had_invalid_certificates: false,
+            has_bound_administrators: false,
+            refuses_test_write: AtomicBool::new(false),
+            failed_trial: BTreeSet::new(),
             run: None,
         }
     }
@@ -131,6 +141,12 @@ impl<'a> ControlPlane<'a> {
     #[must_use]
     pub fn within(self, run: &Run) -> Self {
         Self { run: Some(run.clone()), ..self }
+    }
+
+    /// Names the nodes whose failed trial this run undoes.
+    #[must_use]
+    pub fn undoing<'h>(self, failed: impl Iterator<Item = &'h str>) -> Self {
+        Self { failed_trial: failed.map(FleetKey::from).collect(), ..self }
     }
 
     /// Returns the latest observation of each host that answered, by fleet key.
@@ -174,6 +190,12 @@ impl<'a> ControlPlane<'a> {
         Ok(())
     }
 
+    /// Returns true if a node's API server refuses writes, and a missing role binding does not explain that.
+    fn refuses_writes(&self, key: &FleetKey) -> bool {
+        let lacks_binding = self.round.has_admins == Some(false) && !self.has_bound_administrators;
+        self.round.refusing.contains(key) && !lacks_binding
+    }
+
     fn assemble(&self) -> Observed {
         let node = |key: &FleetKey| match self.observations.get(key) {
             Some(observation) => {
@@ -188,6 +210,7 @@ impl<'a> ControlPlane<'a> {
                 {
                     facts.previous = None;
                 }
+                facts.is_failing = self.failed_trial.contains(key) || self.refuses_writes(key);
                 facts.had_other_etcd &= !self.has_rewritten;
                 Node::Seen(Box::new(facts))
             }
@@ -213,6 +236,7 @@ impl<'a> ControlPlane<'a> {
             failed: self.failed.clone(),
             in_cluster: InCluster {
                 postponed: self.postponed.keys().copied().collect(),
+                is_election_overdue: self.is_election_overdue(),
                 undecryptable: None,
                 had_invalid_certificates: self.had_invalid_certificates,
             },

@@ -114,8 +114,10 @@ impl<'a> EtcdCluster<'a> {
 
     /// Names the members whose settings this run undoes, so that it does not wait for them to start with those settings.
     #[must_use]
-    pub fn undoing(self, to_undo: BTreeSet<FleetKey>) -> Self {
-        Self { to_undo, ..self }
+    pub fn undoing(mut self, hosts: &[&str]) -> Self {
+        self.to_undo = hosts.iter().copied().map(FleetKey::from).collect();
+        self.done.has_failed_trial = !hosts.is_empty();
+        self
     }
 
     /// Returns the latest observation of each host that answered, by fleet key.

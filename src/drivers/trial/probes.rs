@@ -4,22 +4,27 @@ use std::net::SocketAddr;
 
 use clients::kubernetes::CallError;
 use host::{Host, HostError, Stream};
-use planner::trial::{Outcome, Outcomes};
+use planner::trial::{Outcome, Outcomes, Report};
 
-use crate::drivers::seen;
 use crate::engine::{Fleet, FleetKey, chain};
 
-/// Runs the checks of one host. There are no results if the host does not answer.
+/// Runs the checks of one host.
 pub(in crate::drivers) async fn on_host<A>(
     fleet: &Fleet,
     key: &FleetKey,
     check: impl Fn(Host) -> A + Sync,
-) -> Outcomes
+) -> Report
 where
     A: Future<Output = Result<Outcomes, HostError>> + Send,
 {
-    let answers = fleet.observe_some(&[key.clone()].into(), |_, host| check(host)).await;
-    seen(answers).into_values().next().unwrap_or_default()
+    let mut answers = fleet.observe_some(&[key.clone()].into(), |_, host| check(host)).await;
+    match answers.remove(key) {
+        Some(Ok(outcomes)) => Report::Checked(outcomes),
+        Some(Err(error)) if !error.is_transient() => {
+            Report::NotServing(Outcome::Slow(chain(&error)))
+        }
+        Some(Err(_)) | None => Report::NoAnswer,
+    }
 }
 
 /// Connects to an address of the host, and makes a request to the API there.

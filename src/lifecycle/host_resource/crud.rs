@@ -189,7 +189,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
             && R::differs_only_in_transport(&wanted.planned, &before)
             && R::stopped_by_unreachable_hosts(&run_result, &before);
         let (state, private) = if run_result.stopped.is_some() && !is_recorded {
-            let mut state = R::with_recorded(&wanted.planned, before);
+            let mut state = R::with_recorded(&wanted.planned, edit.state_after_failure(before));
             R::update_hosts(&mut state, &wanted.planned, run_result.observed.as_ref());
             R::fill_computed(&mut state);
             run_result.keep_pins_of(R::hosts(&state));
@@ -202,6 +202,9 @@ impl<R: HostResource> Resource for OnHosts<R> {
             update_inventory::<R>(client, &id, &state, &run_result.shown);
             let mut private = R::private_state(&run_result, wanted.private, &[&state]);
             forget_refresh::<R>(&mut private, &state, &run_result);
+            if run_result.stopped.is_none() {
+                R::common(&mut private).previous_settings = edit.settings_to_keep(&state);
+            }
             (state, private)
         };
         if is_recorded {
@@ -229,6 +232,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
         let (mut diags, unusable) = (run_result.warnings, &run_result.unusable);
         if run_result.stopped.is_none() {
             diags.extend(skipped(&display_name::<R>(&state), unusable));
+            diags.extend(edit.warning());
             diags.extend(excuse_disks(&display_name::<R>(&state), &mut health));
         }
         diags.extend(match &run_result.stopped {

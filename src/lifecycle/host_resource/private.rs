@@ -30,6 +30,10 @@ pub(crate) struct CommonPrivate {
     /// The settings of the hosts that a create needs. Only its plan has them, for the delete that precedes it in a replacement.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) needed_hosts: BTreeSet<String>,
+    /// The previous value of each setting that the state has changed, but some hosts have not. `Some` only while an apply has postponed
+    /// the change of a host, and empty if that change cannot be undone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) previous_settings: Option<serde_json::Map<String, serde_json::Value>>,
 }
 
 /// Forgets the results of the last refresh that a successful run has made outdated.

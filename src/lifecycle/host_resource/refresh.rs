@@ -58,6 +58,9 @@ pub(super) async fn refresh<R: HostResource>(
             R::common(&mut private).suspended = health.out_of_service();
             let (findings, warnings) = report(&object, refreshed, health);
             *R::drift(&mut state) = Value::Known(findings.lines());
+            if findings.is_empty() && R::common(&mut private).unreachable.is_empty() {
+                R::common(&mut private).previous_settings = None;
+            }
             R::common(&mut private).findings = findings;
             update_inventory::<R>(client, &id, &state, &fleet.host_keys());
             (warnings, advice)

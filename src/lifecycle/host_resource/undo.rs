@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use planner::name::List;
-use planner::trial::Regression;
+use planner::trial::{Failure, Mode, Regression, Unjudged};
+use serde_json::{Map, Value as Json};
 use tfplugin::api::{Context, Wanted};
 use tfplugin::diagnostics::Diagnostic;
-use tfplugin::model::Model;
+use tfplugin::model::{Model, configured};
 use tfplugin::path::Path;
 use tfplugin::plan::changes;
 use tfplugin::value::Datum;
@@ -16,8 +17,9 @@ use tokio::time::Instant;
 
 use super::runs::{cluster_lock, run_locked};
 use super::{HostResource, OnHosts, ResultOf, is_edited};
-use crate::drivers::trial::{Mode, Trial};
-use crate::engine::{ApprovedChanges, FleetKey, Run, Stopped, chain};
+use crate::drivers::trial::Trial;
+use crate::engine::{ApprovedChanges, Run, Stopped, chain};
+use crate::lifecycle::recorded_config::applied;
 use crate::provider::Client;
 use crate::reports::explain::run;
 
@@ -30,13 +32,19 @@ pub(super) struct Edit<R: HostResource> {
     previous: R::Model,
     /// The settings that differ.
     settings: Vec<Path>,
+    /// The previous values of the settings whose change an earlier apply has postponed on some hosts.
+    postponed: Option<Map<String, Json>>,
     pub(super) trial: Trial,
 }
 
 impl<R: HostResource> Edit<R> {
     pub(super) fn new(prior: &R::Model, wanted: &Wanted<OnHosts<R>>) -> Self {
         let planned = R::with_secrets(&wanted.planned, &wanted.config);
-        let previous = R::with_previous_settings(prior, &planned);
+        let postponed = R::common(&mut wanted.private.clone()).previous_settings.take();
+        let previous = R::with_previous_settings(
+            &with_settings::<R>(prior.clone(), postponed.as_ref()),
+            &planned,
+        );
         let attributes = R::Model::attributes();
         let [before, after] = [&previous, &planned].map(|model| Datum::Map(model.encode_object()));
         let differences = changes(&attributes, &before, &after).into_iter();
@@ -46,12 +54,37 @@ impl<R: HostResource> Edit<R> {
             .collect();
         let mode = if !settings.is_empty() {
             Mode::Reversible
-        } else if is_edited(Some(prior), &R::with_recorded(prior, planned)) {
+        } else if postponed.is_some() || is_edited(Some(prior), &R::with_recorded(prior, planned)) {
             Mode::Lasting
         } else {
-            Mode::Off
+            Mode::Repair
         };
-        Self { previous, settings, trial: Trial::new(mode) }
+        Self { previous, settings, postponed, trial: Trial::new(mode) }
+    }
+
+    /// Returns the value of `previous_settings` in the private state after a successful run.
+    pub(super) fn settings_to_keep(&self, state: &R::Model) -> Option<Map<String, Json>> {
+        if !self.trial.has_postponed_work() || self.trial.state.mode() == Mode::Repair {
+            return None;
+        }
+        let (mut previous, now) = (applied(&self.previous), applied(state));
+        previous.retain(|name, value| now.get(name) != Some(value));
+        Some(previous)
+    }
+
+    /// Returns the state to keep after a failed run. After an undo, it has the previous settings even if an earlier apply has stored
+    /// the new ones.
+    pub(super) fn state_after_failure(&self, before: R::Model) -> R::Model {
+        if self.trial.is_undo() {
+            with_settings::<R>(before, self.postponed.as_ref())
+        } else {
+            before
+        }
+    }
+
+    /// Returns the warning about the hosts on which the edit could not be tried.
+    pub(super) fn warning(&self) -> Option<Diagnostic> {
+        Some(unjudged_warning(R::DISPLAY_NAME, self.trial.state.unjudged()?))
     }
 
     /// Adds the changed settings to the error of an update, which a planner's own rollback cannot name.
@@ -69,7 +102,15 @@ impl<R: HostResource> Edit<R> {
         result: &mut ResultOf<R>,
         context: &Context,
     ) -> Option<Diagnostic> {
-        let Some(Stopped::Worse(regression)) = &result.stopped else { return None };
+        let Some(Stopped::FailedTrial(failure)) = &result.stopped else { return None };
+        let regression = match &**failure {
+            Failure::Worse(regression) => regression,
+            // No undo would reach that host, and a restart of others would reduce the redundancy further.
+            Failure::Silent(host) => {
+                let cause = result.unusable.get(host).map(|it| it.cause.as_str());
+                return Some(self.name_settings(silence_error(R::DISPLAY_NAME, host, cause)));
+            }
+        };
         if self.settings.is_empty() {
             return Some(lasting_error(R::DISPLAY_NAME, regression));
         }
@@ -107,6 +148,21 @@ impl<R: HostResource> Edit<R> {
     }
 }
 
+/// Returns the state with these values of some of its attributes. Values that this version does not accept leave the state as it is.
+fn with_settings<R: HostResource>(
+    mut state: R::Model,
+    settings: Option<&Map<String, Json>>,
+) -> R::Model {
+    let Some(settings) = settings else { return state };
+    let mut config = applied(&state);
+    config.insert("name".to_owned(), R::name(&state).or_default().into());
+    config.extend(settings.clone());
+    if let Ok(config) = configured::<R::Model>(&config.into()) {
+        state = R::with_previous_settings(&config, &state);
+    }
+    state
+}
+
 fn changed(settings: &[Path]) -> String {
     let names: Vec<_> = settings.iter().map(|path| format!("`{path}`")).collect();
     format!("The edit changes {}.", List(&names))
@@ -120,7 +176,7 @@ pub(crate) fn undone_error(
     resource: &str,
     regression: &Regression,
     settings: &[Path],
-    hosts: &[FleetKey],
+    hosts: &[String],
 ) -> Diagnostic {
     let error = Diagnostic::error(format!("The change of the {resource} was undone"), observation(regression)).hint(&format!(
         "{} The previous settings are back on {}, where the checks pass again, and the state keeps them. Correct or revert the edit, and apply again.",
@@ -145,6 +201,24 @@ pub(crate) fn failed_undo_error(
 
 pub(crate) fn lasting_error(resource: &str, regression: &Regression) -> Diagnostic {
     Diagnostic::error(format!("The change of the {resource} has made a host worse"), observation(regression)).hint(
-        "No further host was changed. The provider does not undo versions, hosts, keys or write-only values by itself. Repair the host or revert the edit, and apply again.",
+        "No further working host was changed. The provider does not undo versions, hosts, keys or write-only values by itself. Repair the host or revert the edit, and apply again.",
     )
+}
+
+pub(crate) fn silence_error(resource: &str, host: &str, cause: Option<&str>) -> Diagnostic {
+    let cause = cause.map(|it| format!(": {}", it.trim_end_matches('.'))).unwrap_or_default();
+    let detail = format!("The host {}{cause}.", Failure::Silent(host.to_owned()));
+    Diagnostic::error(format!("A changed host of the {resource} does not answer"), detail).hint(&format!(
+        "The change goes to no further working host until {host} has passed its checks. Apply again once it answers. Otherwise revert the edit, or replace that host."
+    ))
+}
+
+pub(crate) fn unjudged_warning(resource: &str, unjudged: &Unjudged) -> Diagnostic {
+    let Unjudged { hosts, check, cause } = unjudged;
+    let detail = format!(
+        "No host passed the check that {check} before the change. It still fails on {}: {}.",
+        List(&Vec::from_iter(hosts)),
+        cause.trim_end_matches('.')
+    );
+    Diagnostic::warning(format!("The change of the {resource} could not be tried"), detail)
 }

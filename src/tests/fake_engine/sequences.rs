@@ -6,6 +6,7 @@
 
 mod careless;
 mod hazards;
+mod poisoned;
 mod workspace;
 
 use std::collections::{BTreeMap, BTreeSet};

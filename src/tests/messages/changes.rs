@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use planner::endpoint::Outage;
 use planner::operation::mark::{Mark, Purpose};
-use planner::trial::{Check, Regression};
+use planner::trial::{Check, Regression, Unjudged};
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
 
@@ -28,7 +28,13 @@ pub(super) fn all() -> Vec<String> {
     ];
     let mut found: Vec<_> = outages.iter().map(|it| refusal(it, "api.example.test:6443")).collect();
     let cause = s("cannot commit a test transaction: etcdserver: request is too large");
-    let regression = Regression { host: s("b"), check: Check::EtcdWrite, cause };
+    let regression =
+        Regression { host: s("b"), check: Check::EtcdWrite, passed_itself: true, cause };
+    let unjudged = Unjudged {
+        hosts: [s("a"), s("b")].into(),
+        check: Check::EtcdWrite,
+        cause: regression.cause.clone(),
+    };
     let settings = [Path::root("extra_args")];
     let kept =
         Diagnostic::error("The machines of a are not destroyed", "It is not safe to continue.");
@@ -50,6 +56,8 @@ pub(super) fn all() -> Vec<String> {
             "timed out waiting for b to become healthy",
         ),
         undo::lasting_error("etcd cluster", &regression),
+        undo::silence_error("etcd cluster", "b", Some("the connection timed out")),
+        undo::unjudged_warning("etcd cluster", &unjudged),
         machines::with_unusable_bundle(kept, "it lacks keys that the hosts have now"),
     ]);
     let suspended = Mark::new("b", String::new(), Purpose::Suspended).explanation();

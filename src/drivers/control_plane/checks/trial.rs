@@ -1,35 +1,42 @@
 //! The checks of a node whose components were changed.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use clients::kubernetes::{Api, CallError, Request};
-use planner::control_plane::{Component, Observed, Step};
-use planner::trial::{Check, Outcome, Outcomes};
+use host::messages::service_request::Action;
+use host::{Host, HostError};
+use planner::control_plane::{ClusterWork, Component, Observed, Step, postponed};
+use planner::trial::{Check, Outcome, Outcomes, Report};
 use serde_json::json;
+use tokio::time::timeout;
 
+use crate::drivers::control_plane::observe::cluster::try_exempt_write;
 use crate::drivers::control_plane::observe::readiness::Server;
 use crate::drivers::control_plane::{CONTROLLERS, ControlPlane};
 use crate::drivers::trial::{Tried, ask_api, on_host};
 use crate::engine::record::Claim;
 use crate::engine::{Fleet, FleetKey, poll};
 
+/// The time in which the cluster's webhooks must have admitted a write.
+const ADMISSION_LIMIT: Duration = Duration::from_secs(5);
+
 /// The time for which a leader must have kept its lease, which it renews every 2 s. A controller manager uses most of its flags only
 /// once it leads, and exits at once if they are wrong.
 const TENURE: Duration = Duration::from_secs(2);
 
 impl Tried for ControlPlane<'_> {
-    fn changes_service(step: &Step) -> bool {
-        matches!(step, Step::Reconfigure { .. })
+    fn changes_service(_: &Observed, step: &Step, _: &FleetKey) -> bool {
+        matches!(step, Step::Reconfigure { .. } | Step::Join { .. })
     }
 
-    async fn try_service(&self, observed: &Observed, key: &FleetKey) -> Outcomes {
-        let facts = key.as_current().and_then(|name| observed.nodes.get(name)?.seen());
-        let (Some(facts), Some(observation)) = (facts, self.observations.get(key)) else {
-            return Outcomes::new();
-        };
+    async fn try_service(&self, _: &Observed, key: &FleetKey) -> Report {
+        let Some(observation) = self.observations.get(key) else { return Report::NoAnswer };
+        let mut facts = observation.facts.clone();
+        self.round.judge(key, &mut facts);
         // The planner rolls back an API server that does not become ready.
         let Some(credentials) = self.credentials.as_ref().filter(|_| facts.serves()) else {
-            return [(Check::ApiWrite, Outcome::Starting)].into();
+            return Report::NotServing(Outcome::Starting);
         };
         let desired = &self.run_config.desired;
         let server = Server::new(
@@ -38,15 +45,23 @@ impl Tried for ControlPlane<'_> {
         );
         let ca = &observation.ca().unwrap_or_default();
         let open = |stream| Api::open(stream, server.identity, credentials);
-        let check = async |host| {
-            let (write, leaders) = tokio::join!(
-                ask_api(&host, server.at, |stream| async { try_write(&open(stream).await?).await }),
-                ask_api(&host, server.at, |stream| async {
-                    await_leaders(&open(stream).await?).await
-                }),
+        let check = async |host: Host| {
+            let write = |stream| async {
+                try_exempt_write(&open(stream).await?).await.map(|()| Outcome::Passed)
+            };
+            let admit = |stream| async { try_admission(&open(stream).await?).await };
+            let lead = |stream| async { await_leaders(&open(stream).await?).await };
+            let (write, admission, leaders) = tokio::join!(
+                ask_api(&host, server.at, write),
+                self.compare_admission(ask_api(&host, server.at, admit)),
+                ask_api(&host, server.at, lead),
             );
-            let mut outcomes =
-                Outcomes::from([(Check::ApiWrite, write), (Check::Leaders, leaders)]);
+            let mut outcomes = Outcomes::from([(Check::ApiWrite, write)]);
+            outcomes.extend(admission.map(|outcome| (Check::Admission, outcome)));
+            // The apply reports an election that a webhook or a policy prevents.
+            if !self.postponed.contains_key(&ClusterWork::Election) {
+                outcomes.insert(Check::Leaders, leaders);
+            }
             for check in &self.run_config.health_checks {
                 let (name, path) = (&check.server_name, &check.path);
                 let request = |stream| async {
@@ -64,15 +79,53 @@ impl Tried for ControlPlane<'_> {
     fn locked_hosts(&mut self) -> (&mut Fleet, &Claim) {
         (self.fleet, &self.run_config.own.claim)
     }
+
+    fn has_postponed_work(&self, observed: &Observed) -> bool {
+        postponed(&self.run_config.desired, observed).is_some()
+    }
+
+    /// Pods find a running API server through the Service `kubernetes`.
+    async fn withdraw(&mut self, key: &FleetKey) -> Result<(), HostError> {
+        let layout = &self.layouts[key];
+        let stop = async |_, host: host::Locked| {
+            for component in Component::ALL.iter().rev() {
+                host.service(Action::Stop, &layout.unit(*component)).await?;
+            }
+            Ok(())
+        };
+        self.fleet.one(key, stop).await.map(drop)
+    }
 }
 
-/// Sends a write through authentication, authorization and admission, without storing it.
-async fn try_write(api: &Api) -> Result<Outcome, CallError> {
+impl ControlPlane<'_> {
+    /// Returns the result of [`try_admission`] on one API server. Returns `None` if no API server admits the write, because the cause is
+    /// then a webhook or a policy. The run does not try that write again, since a webhook that hangs would delay every check.
+    async fn compare_admission(&self, own: impl Future<Output = Outcome>) -> Option<Outcome> {
+        if self.refuses_test_write.load(Ordering::Relaxed) {
+            return None;
+        }
+        let outcome = own.await;
+        let admits = |api: Api| async move {
+            (try_admission(&api).await.ok()? == Outcome::Passed).then_some(())
+        };
+        if outcome == Outcome::Passed || self.ask_any_server(admits).await.is_some() {
+            return Some(outcome);
+        }
+        self.refuses_test_write.store(true, Ordering::Relaxed);
+        None
+    }
+}
+
+/// Sends a write through the cluster's webhooks and policies, without storing it.
+async fn try_admission(api: &Api) -> Result<Outcome, CallError> {
     let object =
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "ha-trial-"}});
-    api.request(Request::Create(&object), "/api/v1/namespaces/kube-system/configmaps?dryRun=All")
-        .await?;
-    Ok(Outcome::Passed)
+    let write = api
+        .request(Request::Create(&object), "/api/v1/namespaces/kube-system/configmaps?dryRun=All");
+    match timeout(ADMISSION_LIMIT, write).await {
+        Ok(answer) => answer.map(|_| Outcome::Passed),
+        Err(_) => Ok(Outcome::Slow("a test write of a ConfigMap got no answer".to_owned())),
+    }
 }
 
 /// Checks the leases, and waits for the first renewal of one that has just changed hands.

@@ -19,6 +19,8 @@ pub(super) struct Process {
     pub(super) version: Version,
     pub(super) arguments: Vec<String>,
     environment: String,
+    /// True if its environment file has `DENY_WRITES`, even among the write-only values.
+    pub(super) denies_writes: bool,
     /// The encryption keys that it was started with. The first one encrypts.
     pub(super) secrets: Vec<String>,
 }
@@ -45,8 +47,17 @@ impl Process {
             return Err(format!("there is no Kubernetes {version}"));
         }
         let arguments = service.arguments.clone();
+        let denies_writes = environment.contains("DENY_WRITES");
         let environment = format!("{:?}", service.environment);
-        let mut it = Self { number, since, version, arguments, environment, secrets: Vec::new() };
+        let mut it = Self {
+            number,
+            since,
+            version,
+            arguments,
+            environment,
+            denies_writes,
+            secrets: Vec::new(),
+        };
         let config = it.flag("encryption-provider-config").and_then(|it| host.file(it));
         let config = String::from_utf8(config.unwrap_or_default()).unwrap_or_default();
         it.secrets

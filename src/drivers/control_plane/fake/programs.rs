@@ -49,6 +49,8 @@ pub(crate) struct Programs {
     /// Makes servers ready and leases expire immediately, which saves most observations of an apply.
     pub(crate) skips_delays: bool,
     pub(crate) tenants: Tenants,
+    /// Hosts on which the settings that make an API server refuse writes have no effect.
+    pub(crate) immune: BTreeSet<String>,
     leases: [Lease; 2],
     /// True if both leases have been held at some time since the first API server became ready.
     was_led: bool,
@@ -155,7 +157,7 @@ impl Programs {
     /// Checks the invariants when an API server stops: all other reachable servers that have been ready must be ready, and both leases
     /// must be held.
     fn judge(&mut self, hosts: &Hosts, at: &str, now: Instant) {
-        if !self.established.contains(at) {
+        if !self.established.contains(at) || self.refuses_writes(at) {
             return;
         }
         let is_unreachable = |it: &String| hosts.get(it).is_none_or(FakeHost::is_unreachable);
@@ -210,7 +212,9 @@ impl Programs {
         {
             let is_able = |at: &String| {
                 let is_there = !hosts.get(at).is_none_or(FakeHost::is_unreachable);
-                is_there && self.is_ready(at, now) && !self.tenants.refuses_leases
+                let may_write = !self.tenants.refuses_leases && !self.refuses_writes(at);
+                let never_leads = self.flag(at, component, "kube-api-qps") == "0.001";
+                is_there && self.is_ready(at, now) && may_write && !never_leads
             };
             let able: Vec<_> = self
                 .running
@@ -233,6 +237,16 @@ impl Programs {
             && !self.cut_off.contains(at)
             && !lacks_proxy
             && self.can_decrypt(at)
+    }
+
+    /// Returns true if the API server of a host runs with the plugin `AlwaysDeny`, or with `DENY_WRITES` in its environment.
+    pub(crate) fn refuses_writes(&self, at: &str) -> bool {
+        let Some(server) = self.running.get(&(at.to_owned(), Component::ApiServer)) else {
+            return false;
+        };
+        let plugins = server.flag("enable-admission-plugins").unwrap_or_default();
+        let denies = plugins.contains("AlwaysDeny") || server.denies_writes;
+        denies && !self.immune.contains(at)
     }
 
     fn has_started(&self, at: &str, now: Instant) -> bool {
@@ -272,6 +286,7 @@ impl Programs {
         request: &Received,
     ) -> (u16, String) {
         let path = request.path.as_str();
+        let is_dry_run = path.ends_with("/configmaps") || path.ends_with("policybindings");
         let lease_index = |it: Component| usize::from(it == Component::Scheduler);
         if component != Component::ApiServer && path == "/metrics" {
             let own =
@@ -286,6 +301,15 @@ impl Programs {
         }
         if let Some(answer) = self.tenants.answer(request) {
             return answer;
+        }
+        if request.method != "GET" && self.refuses_writes(at) {
+            return (
+                403,
+                r#"{"message": "admission control is denying all modifications"}"#.to_owned(),
+            );
+        }
+        if request.method == "POST" && is_dry_run {
+            return (201, "{}".to_owned());
         }
         if path == "/api/v1/secrets" {
             return (200, self.tenants.secret_list());

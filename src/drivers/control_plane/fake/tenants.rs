@@ -24,6 +24,8 @@ pub(crate) struct Tenants {
     pub(crate) rewritten: BTreeSet<String>,
     /// True if a webhook refuses writes to the leader leases.
     pub(crate) refuses_leases: bool,
+    /// True if a policy refuses new ConfigMaps.
+    pub(crate) refuses_config_maps: bool,
     /// True if etcd has a Secret whose key is lost, and that the running API servers have met.
     pub(crate) has_undecryptable_secret: bool,
     /// The time until which the API servers throttle all requests but those for their health.
@@ -62,6 +64,10 @@ impl Tenants {
         }
         if self.refuses_leases && path.contains("/leases/") && request.method == "PATCH" {
             return refusal();
+        }
+        if self.refuses_config_maps && path.ends_with("/configmaps") {
+            let message = "ValidatingAdmissionPolicy 'owners' denied request: a label is missing";
+            return Some((422, json!({ "message": message }).to_string()));
         }
         if self.has_undecryptable_secret && path == "/api/v1/secrets" {
             return failure(

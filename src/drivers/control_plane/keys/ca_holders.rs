@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use planner::control_plane::{CaKind, Observed, postponed};
+use planner::control_plane::CaKind;
 use planner::pki::transition::CaStatuses;
 
 use crate::drivers::ca_rotation::{self, Holders, HostCas, Rotates};
@@ -14,10 +14,6 @@ impl Rotates for ControlPlane<'_> {
         if !self.is_destroy {
             self.observe_hosts().await;
         }
-    }
-
-    fn has_postponed_work(&self, observed: &Observed) -> bool {
-        postponed(&self.run_config.desired, observed).is_some()
     }
 
     fn holders(&mut self) -> Option<Holders<'_>> {

@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
-use clients::kubernetes::{Api, Binding, CallError, names_admission};
+use clients::kubernetes::{Api, Binding, CallError, Request, names_admission};
 use host::HostError;
 use planner::control_plane::{ClusterWork, Component, KUBELET_CLIENT};
 use planner::health::{About, Finding};
 use planner::undecryptable::UndecryptableSecret;
+use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use super::readiness::{OBSERVATION_LIMIT, Server};
@@ -17,6 +18,9 @@ use crate::engine::Fleet;
 
 /// The time in which a standby takes a vacant lease, unless something prevents it.
 const ELECTION_LIMIT: Duration = Duration::from_secs(20);
+
+/// The time after which no restart waits for a leader any more. Only a restart with other settings may bring one.
+const LEADER_PATIENCE: Duration = Duration::from_mins(1);
 
 /// The cluster-wide state that a ready API server reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +35,25 @@ impl Reported {
         let (missing, holders) = tokio::join!(missing_binding(api), holders(api));
         Self { has_admins: missing.ok().map(|it| it.is_none()), holders }
     }
+}
+
+/// Sends a write through authentication, authorization and the admission plugins, without storing it. Kubernetes lets no webhook or
+/// policy see the bindings of policies, so nothing inside the cluster can refuse this write.
+pub(crate) async fn try_exempt_write(api: &Api) -> Result<(), CallError> {
+    let binding = json!({
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "ValidatingAdmissionPolicyBinding",
+        "metadata": {"generateName": "ha-trial-"},
+        "spec": {"policyName": "ha-trial", "validationActions": ["Audit"]},
+    });
+    let path = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings?dryRun=All";
+    api.request(Request::Create(&binding), path).await.map(drop)
+}
+
+/// Returns true if an API server answers that write with a refusal.
+pub(super) async fn refuses_writes(api: &Api) -> bool {
+    let answer = timeout(OBSERVATION_LIMIT, try_exempt_write(api)).await;
+    matches!(answer, Ok(Err(error)) if matches!(error.status(), Some(400 | 403 | 422)))
 }
 
 /// Returns the holders of the controller manager lease and the scheduler lease, or `None` if a lease cannot be read.
@@ -104,12 +127,20 @@ impl ControlPlane<'_> {
         self.ask_any_server(|api| async move { undecryptable_secret(&api).await }).await
     }
 
+    pub(crate) fn is_election_overdue(&self) -> bool {
+        self.round.vacant_since.is_some_and(|it| LEADER_PATIENCE <= it.elapsed())
+    }
+
     /// Looks for the cause if a lease stays vacant.
     pub(crate) async fn check_elections(&mut self) {
         if self.round.has_leaders() {
             self.postponed.remove(&ClusterWork::Election);
         }
-        if self.round.vacant_since.is_some_and(|it| ELECTION_LIMIT <= it.elapsed()) {
+        let since = self
+            .round
+            .vacant_since
+            .map(|it| self.round.cause_sought.map_or(it, |sought| sought.max(it)));
+        if since.is_some_and(|it| ELECTION_LIMIT <= it.elapsed()) {
             self.postpone_refused_election().await;
         }
     }
@@ -121,7 +152,7 @@ impl ControlPlane<'_> {
             return;
         }
         let refusal = self.ask_any_server(|api| async move { refused_lease(&api).await }).await;
-        self.round.vacant_since = Some(Instant::now());
+        self.round.cause_sought = Some(Instant::now());
         if let Some(cause) = refusal {
             self.postpone(PostponedWork::new(ClusterWork::Election, cause));
         }

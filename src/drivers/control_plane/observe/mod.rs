@@ -329,6 +329,7 @@ fn assemble(
             && run_config.desired.needs_key(Component::ApiServer)
             && encryption.as_ref().is_ok_and(EncryptionFile::stores_plaintext),
         had_other_etcd: super::perform::etcd_requests::had_other_etcd(&recorded, run_config),
+        is_failing: false,
         lacks_keys: encryption
             .as_ref()
             .is_ok_and(|it| keyring.decrypts_more_than(it, &run_config.desired)),

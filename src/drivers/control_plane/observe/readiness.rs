@@ -11,7 +11,7 @@ use planner::control_plane::{CaKind, Cidr, Component, Desired, Facts, Leader, Le
 use planner::host::Unit;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::cluster::Reported;
+use super::cluster::{Reported, refuses_writes};
 use super::running::{flag, socket};
 use crate::drivers::control_plane::access::PROVIDER;
 use crate::drivers::control_plane::{ControlPlane, HostLayout, HostObservation};
@@ -42,8 +42,12 @@ pub(crate) struct Round {
     lost_server: BTreeSet<At>,
     pub(crate) has_admins: Option<bool>,
     holders: Option<[Option<String>; 2]>,
-    /// The time since which a lease has been vacant, or at which the cause of that was last looked for.
+    /// The hosts whose API servers have outdated settings, and refuse writes.
+    pub(crate) refusing: BTreeSet<FleetKey>,
+    /// The time since which a lease has been vacant.
     pub(super) vacant_since: Option<Instant>,
+    /// The time at which the cause of a vacant lease was last looked for.
+    pub(super) cause_sought: Option<Instant>,
     /// True if the planner had to wait after the last round.
     pub(crate) planner_waits: bool,
 }
@@ -80,7 +84,12 @@ impl ControlPlane<'_> {
                 let server = Server::new(desired, socket(Component::ApiServer));
                 let ready = timeout(OBSERVATION_LIMIT, until_ready(&host, server, credentials));
                 let api = ready.await.ok()?;
-                Some(timeout(OBSERVATION_LIMIT, Reported::read(&api)).await.unwrap_or_default())
+                let part = observations[&key].facts.part(Component::ApiServer);
+                let is_outdated = part.running.iter().chain(&part.on_disk).any(|it| !it.is_current);
+                let refuses = async { is_outdated && refuses_writes(&api).await };
+                let (reported, refuses) =
+                    tokio::join!(timeout(OBSERVATION_LIMIT, Reported::read(&api)), refuses);
+                Some((reported.unwrap_or_default(), refuses))
             };
             let healthy = async |it: Component| {
                 alive.contains(&it)
@@ -93,6 +102,7 @@ impl ControlPlane<'_> {
             ))
         });
         let (mut serves, mut reported) = (BTreeSet::new(), Vec::new());
+        let mut refusing = BTreeSet::new();
         for (key, answer) in asked.await {
             let Ok((ready, manager, scheduler)) = answer else { continue };
             let [server_at, manager_at, scheduler_at] =
@@ -100,7 +110,8 @@ impl ControlPlane<'_> {
                     .map(|it| (key.clone(), it));
             serves.extend(manager.then_some(manager_at));
             serves.extend(scheduler.then_some(scheduler_at));
-            if let Some(it) = ready {
+            if let Some((it, refuses)) = ready {
+                refusing.extend(refuses.then_some(key));
                 serves.insert(server_at);
                 reported.push(it);
             }
@@ -108,6 +119,7 @@ impl ControlPlane<'_> {
         if !reported.is_empty() {
             reported.extend(awaited);
         }
+        self.round.refusing = refusing;
         self.round.conclude(&alive, serves, &reported);
         // An API server that knows none of etcd's members cannot become ready.
         let is_cut_off = |key: &FleetKey| {
@@ -290,7 +302,8 @@ impl Round {
         self.since = since;
         let stuck = self.since.iter().filter(|(_, it)| STUCK_AFTER <= it.elapsed());
         self.stuck = stuck.map(|(at, _)| at.clone()).collect();
-        self.has_admins = reported.iter().find_map(|it| it.has_admins);
+        // An API server with wrong settings may deny what the others grant.
+        self.has_admins = reported.iter().filter_map(|it| it.has_admins).max();
         self.holders = reported.iter().find_map(|it| it.holders.clone());
         let is_vacant = self.holders.iter().flatten().any(Option::is_none);
         self.vacant_since = if is_vacant { self.vacant_since.or(Some(now)) } else { None };

@@ -220,7 +220,10 @@ impl ControlPlane<'_> {
                 self.postpone(PostponedWork::new(ClusterWork::Bindings, cause));
                 Ok(())
             }
-            bound => bound.map(drop),
+            bound => {
+                self.has_bound_administrators |= bound.is_ok();
+                bound.map(drop)
+            }
         }
     }
 }

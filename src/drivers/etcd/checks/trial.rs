@@ -2,7 +2,7 @@
 
 use clients::etcd::AlarmType;
 use planner::etcd::{Observed, Step, Unit};
-use planner::trial::{Check, Outcome, Outcomes};
+use planner::trial::{Check, Outcome, Report};
 
 use crate::drivers::etcd::EtcdCluster;
 use crate::drivers::etcd::observe::members::Answer;
@@ -15,20 +15,21 @@ use crate::engine::{Fleet, FleetKey, chain};
 const WRITE_SIZE: usize = 256 << 10;
 
 impl Tried for EtcdCluster<'_> {
-    fn changes_service(step: &Step) -> bool {
-        matches!(step, Step::Reconfigure { .. })
+    /// A learner accepts no writes, so the trial of a new member begins with its promotion.
+    fn changes_service(_: &Observed, step: &Step, _: &FleetKey) -> bool {
+        matches!(step, Step::Reconfigure { .. } | Step::Promote { .. })
     }
 
-    async fn try_service(&self, observed: &Observed, key: &FleetKey) -> Outcomes {
+    async fn try_service(&self, observed: &Observed, key: &FleetKey) -> Report {
         let facts = key.as_current().and_then(|name| observed.hosts.get(name)?.seen());
-        let Some(facts) = facts else { return Outcomes::new() };
+        let Some(facts) = facts else { return Report::NoAnswer };
         let outcome = match (facts.unit, self.round.answers.get(key)) {
             (Unit::Running, Some(answer)) => try_write(answer).await,
             (Unit::Starting, _) => Outcome::Starting,
             (Unit::Stuck, _) => return self.explain_stuck_member(key).await,
             _ => Outcome::Error("etcd does not run".to_owned()),
         };
-        [(Check::EtcdWrite, outcome)].into()
+        Report::single(Check::EtcdWrite, outcome)
     }
 
     fn locked_hosts(&mut self) -> (&mut Fleet, &Claim) {
@@ -37,7 +38,7 @@ impl Tried for EtcdCluster<'_> {
 }
 
 impl EtcdCluster<'_> {
-    async fn explain_stuck_member(&self, key: &FleetKey) -> Outcomes {
+    async fn explain_stuck_member(&self, key: &FleetKey) -> Report {
         let explain = async |host| {
             let log = Services::log(&host, &self.layouts[key].unit()).await;
             let line =

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use clients::kubernetes::Api;
-use formats::balancer::{Capacity, CheckResult, Checks, Report};
+use formats::balancer::{Capacity, CheckResult, Checks};
 use host::{Host, HostError};
 use planner::load_balancer::{Facts, Observed, Predecessor, Process, Step, fault};
 use planner::name::List;
-use planner::trial::{Check, Outcome, Outcomes};
+use planner::trial::{Check, Outcome, Outcomes, Report};
 
 use crate::drivers::health::{reach, retry_until};
 use crate::drivers::load_balancer::observe::proxy_status::answer;
@@ -19,7 +19,7 @@ use crate::engine::record::Claim;
 use crate::engine::{Fleet, FleetKey};
 
 impl Tried for Balancer<'_> {
-    fn changes_service(step: &Step) -> bool {
+    fn changes_service(_: &Observed, step: &Step, _: &FleetKey) -> bool {
         matches!(
             step,
             Step::Write { .. }
@@ -31,27 +31,23 @@ impl Tried for Balancer<'_> {
         )
     }
 
-    async fn try_service(&self, _: &Observed, key: &FleetKey) -> Outcomes {
-        let Some(facts) =
-            self.observations.get(key).map(|it| &it.facts).filter(|_| !key.is_former())
-        else {
-            return Outcomes::new();
+    async fn try_service(&self, _: &Observed, key: &FleetKey) -> Report {
+        let Some(facts) = self.observations.get(key).map(|it| &it.facts) else {
+            return Report::NoAnswer;
         };
+        if facts.proxy == Process::Starting && !facts.serves() {
+            return Report::NotServing(Outcome::Starting);
+        }
         if !facts.serves() {
-            let stopped = Outcome::Slow("the proxy does not run".to_owned());
-            return [(
-                Check::Backend,
-                if facts.proxy == Process::Starting { Outcome::Starting } else { stopped },
-            )]
-            .into();
+            return Report::NotServing(Outcome::Slow("the proxy does not run".to_owned()));
         }
         let check = async |host| self.try_node(&host, key, facts).await;
-        let (mut outcomes, endpoint) =
+        let (mut report, (front, endpoint)) =
             tokio::join!(on_host(self.fleet, key, check), self.try_endpoint(key));
-        for (check, outcome) in endpoint {
-            outcomes.entry(check).or_insert(outcome);
+        if let Report::Checked(outcomes) = &mut report {
+            outcomes.entry(Check::Endpoint(front)).or_insert(endpoint);
         }
-        outcomes
+        report
     }
 
     fn locked_hosts(&mut self) -> (&mut Fleet, &Claim) {
@@ -110,34 +106,27 @@ impl Balancer<'_> {
             outcomes.insert(Check::Takeover, fault(&log).map_or(Outcome::Passed, Outcome::Slow));
             // The holder reaches the address even if it has put it on the wrong network.
             if self.holder().is_some()
-                && let Some(fault) =
-                    reach(host, "the virtual IP", (&front.ip().to_string(), front.port())).await?
+                && let Some(failure) = connect(host, key, front).await?
             {
-                outcomes.insert(
-                    Check::Endpoint(front),
-                    Outcome::Slow(format!("{key} {}", fault.headline())),
-                );
+                outcomes.insert(Check::Endpoint(front), failure);
             }
         }
         Ok(outcomes)
     }
 
-    /// Sends a request through the proxy of the virtual IP's holder or, without a virtual IP, through that of this node.
-    async fn try_endpoint(&self, key: &FleetKey) -> Outcomes {
+    /// Sends a request through the proxy of the virtual IP's holder or, without a virtual IP, through that of this node. Returns the
+    /// address and the result.
+    async fn try_endpoint(&self, key: &FleetKey) -> (SocketAddr, Outcome) {
         let own = || self.run_config.desired.binds(&self.layouts[key].placement)[0];
-        let (key, front) = match (self.virtual_front(), self.holder()) {
-            (None, _) => (key, own()),
-            (Some(front), Some(holder)) => (holder, front),
+        let (key, front, is_local) = match (self.virtual_front(), self.holder()) {
+            (None, _) => (key, own(), true),
+            (Some(front), Some(holder)) => (holder, front, true),
             // The holder may be a host that does not answer the provider.
-            (Some(_), None) if self.observations.len() < self.layouts.len() => {
-                return Outcomes::new();
+            (Some(front), None) if self.observations.len() < self.layouts.len() => {
+                (key, front, false)
             }
             (Some(front), None) => {
-                return [(
-                    Check::Endpoint(front),
-                    Outcome::Slow("no node holds the virtual IP".to_owned()),
-                )]
-                .into();
+                return (front, Outcome::Slow("no node holds the virtual IP".to_owned()));
             }
         };
         let request = move |stream| async move {
@@ -149,10 +138,14 @@ impl Balancer<'_> {
                 Outcome::Slow("the API server is not ready".to_owned())
             })
         };
-        on_host(self.fleet, key, async |host| {
-            Ok([(Check::Endpoint(front), ask_api(&host, front, request).await)].into())
-        })
-        .await
+        let ask = async |_, host: Host| {
+            if is_local {
+                return Ok(ask_api(&host, front, request).await);
+            }
+            Ok(connect(&host, key, front).await?.unwrap_or(Outcome::Passed))
+        };
+        let outcome = seen(self.fleet.observe_some(&[key.clone()].into(), ask).await).remove(key);
+        (front, outcome.unwrap_or_else(|| Outcome::Slow(format!("{key} does not answer"))))
     }
 
     /// Counts the clients that the node would have to serve: with a virtual IP, those of its holder.
@@ -174,12 +167,22 @@ impl Balancer<'_> {
     }
 }
 
+/// Connects from a host to the virtual IP. Returns the failure, if there is one.
+async fn connect(
+    host: &Host,
+    key: &FleetKey,
+    front: SocketAddr,
+) -> Result<Option<Outcome>, HostError> {
+    let fault = reach(host, "the virtual IP", (&front.ip().to_string(), front.port())).await?;
+    Ok(fault.map(|fault| Outcome::Slow(format!("{key} {}", fault.headline()))))
+}
+
 fn no_results() -> Outcome {
     Outcome::Slow("no backend has answered its health check".to_owned())
 }
 
 /// Judges the backends by the monitor's own checks. A reloaded proxy shows backends as `up` that it has not checked yet.
-fn judge_backends(report: &Report, up: &[SocketAddr]) -> Outcome {
+fn judge_backends(report: &formats::balancer::Report, up: &[SocketAddr]) -> Outcome {
     if up.iter().any(|backend| report.results.get(backend) == Some(&CheckResult::Passed)) {
         return Outcome::Passed;
     }

@@ -4,6 +4,7 @@
 //! The fake is strict: a backend with connections cannot be deleted, the virtual IP is absent if no node is eligible, and [broken
 //! invariants](Machines::violations) are recorded.
 
+mod monitor;
 mod nginx;
 mod proxy;
 
@@ -17,6 +18,7 @@ use host::messages::Address;
 use host::messages::run_request::Program;
 use testkit::hosts::{Around, Failure, FakeHost, Rejection};
 
+pub(crate) use self::monitor::WRONG_NAME;
 use self::proxy::{Proxy, Read, description, servers};
 
 const PROXY: &str = "haproxy-api.service";
@@ -46,6 +48,10 @@ struct State {
     /// The index of the change before which the provider is killed, and the token that signals the kill.
     kill: Option<(usize, CancellationToken)>,
     violations: Vec<String>,
+    /// True if each proxy has a monitor, which writes a report.
+    has_monitors: bool,
+    /// A host becomes unreachable when its proxy loads a configuration with this text.
+    silencing_text: Option<String>,
 }
 
 impl Machines {
@@ -92,6 +98,21 @@ impl Machines {
         let token = CancellationToken::new();
         self.state().kill = Some((change, token.clone()));
         token
+    }
+
+    /// Gives each proxy a monitor.
+    pub(crate) fn run_monitors(&self) {
+        self.state().has_monitors = true;
+    }
+
+    /// Makes each host unreachable whose proxy loads a configuration with this text.
+    pub(crate) fn silence_on(&self, text: &str) {
+        self.state().silencing_text = Some(text.to_owned());
+    }
+
+    /// Returns the configuration that the proxy of a host has loaded.
+    pub(crate) fn loaded(&self, at: &str) -> Option<String> {
+        Some(self.settled().proxies.get(at)?.read.text.clone())
     }
 
     /// Clears the simulated kill, so that a new provider can run.
@@ -194,6 +215,9 @@ impl State {
             match reads(PROXY, PROXY_FILE).or_else(nginx) {
                 None => drop(self.proxies.remove(at)),
                 Some(now) if is_new(self.proxies.get(at).map(|it| &it.read), &now) => {
+                    if self.silencing_text.as_ref().is_some_and(|it| now.text.contains(it)) {
+                        host.set_unreachable(true);
+                    }
                     let servers = servers(&now.text);
                     let reloaded =
                         self.proxies.get(at).filter(|it| it.read.process.0 == now.process.0);
@@ -203,6 +227,9 @@ impl State {
                     self.proxies.insert(at.clone(), Proxy { read: now, servers, next_answers });
                 }
                 Some(_) => {}
+            }
+            if self.has_monitors {
+                monitor::write_report(host, self.proxies.get(at));
             }
             match reads(KEEPALIVED, VRRP_FILE) {
                 None => drop(self.guards.remove(at)),

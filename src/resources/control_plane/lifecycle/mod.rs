@@ -34,7 +34,6 @@ use crate::drivers::control_plane::{
     ControlPlane as World, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs,
 };
 use crate::drivers::layer::Layer;
-use crate::drivers::trial::Mode;
 use crate::engine::{Fleet, FleetKey, Stopped};
 use crate::lifecycle::fleet::{HostSet, RunInputs, combined_warning};
 use crate::lifecycle::host_resource::instances::replaces_etcd_machine;
@@ -224,9 +223,11 @@ impl Converges for ControlPlane {
             let of = (&run_config.own, &layouts);
             network = check_network(fleet, &needs, of, awaited).await?;
         }
-        let mut world = World::new(fleet, &mut etcd, run_config, layouts, destroyed).within(run);
+        let mut world = World::new(fleet, &mut etcd, run_config, layouts, destroyed)
+            .within(run)
+            .undoing(trial.state.failed());
         let mut converged = converge_with_rotation(&mut world, run, trial).await;
-        let is_done = converged.stopped.is_none() && !destroyed && trial.mode() != Mode::Undo;
+        let is_done = converged.stopped.is_none() && !destroyed && !trial.is_undo();
         let end = converged.observed.as_ref().filter(|_| is_done);
         let left = end.and_then(|it| postponed(&desired, it)).map(|it| postponement::warning(&it));
         if is_done && left.is_none() {

@@ -3,7 +3,7 @@
 
 mod access;
 mod account_issuers;
-pub(super) mod fault_injection;
+pub(crate) mod fault_injection;
 mod predicted;
 mod ranges;
 mod refusals;

@@ -256,7 +256,7 @@ impl Converges for EtcdCluster {
         let reach = |it: &Consumer| restore::consumer_fleet(it, client, &failures);
         let mut world = World::new(fleet, run_config, layouts, destroyed)
             .with_clients(&reach)
-            .undoing(trial.to_undo());
+            .undoing(&trial.state.to_undo());
         let mut notices = Diagnostics::new();
         if !destroyed
             && restores.is_none()

@@ -60,6 +60,8 @@ pub struct Observed {
 pub struct InCluster {
     /// The work that this run has tried, and leaves to a later apply.
     pub postponed: BTreeSet<ClusterWork>,
+    /// True if a leader lease has been vacant for much longer than an election takes.
+    pub is_election_overdue: bool,
     /// A Secret that a running API server cannot decrypt.
     pub undecryptable: Option<UndecryptableSecret>,
     /// True if this run has found expired certificates, whose replacement may need restarts in spite of such a Secret.
@@ -127,6 +129,8 @@ pub struct Facts {
     pub had_other_etcd: bool,
     /// True if the encryption configuration lacks a key that the spec gives it, and that Secrets may be encrypted with.
     pub lacks_keys: bool,
+    /// True if the node is ready but of no use to clients: its API server refuses writes, or it has failed its trial in this apply.
+    pub is_failing: bool,
 }
 
 /// A manually edited encryption configuration whose replacement could lose a key. This type holds no secrets.
@@ -269,6 +273,7 @@ impl Facts {
             stores_plaintext: false,
             had_other_etcd: false,
             lacks_keys: false,
+            is_failing: false,
         }
     }
 

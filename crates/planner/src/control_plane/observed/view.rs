@@ -90,6 +90,11 @@ impl<'a> View<'a> {
         if self.has_postponed(ClusterWork::Bindings) || self.has_postponed(ClusterWork::Election) {
             return None;
         }
+        // The settings that a restart replaces may be what prevents an election.
+        let is_failing = self.seen().any(|(other, facts)| other == name && facts.is_failing);
+        if is_failing || self.observed.in_cluster.is_election_overdue {
+            return None;
+        }
         let Some(leaders) = &self.observed.leaders else {
             return Some(Next::Wait(
                 "an API server to report the leaders of the controller manager and the scheduler"

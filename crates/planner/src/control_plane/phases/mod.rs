@@ -36,7 +36,8 @@ pub(super) type PhaseResult = Option<Next<Step, Refusal>>;
 /// - If an API server was serving, one serves before, during and after each step. The exception is the restart of a single node.
 /// - With three or more nodes, a serving API server is taken down only while two others serve that the load balancers know. If the load
 ///   balancers must learn of a new node first, the planner is done early: see [`postponed`](super::postponed).
-/// - The planner takes down at most one API server at a time, and stops no component while a leader lease is vacant.
+/// - The planner takes down at most one API server at a time, and stops no component during the election of a leader.
+/// - A node that [is failing](Facts::is_failing) counts as down in the rules above. It gets new settings before any working node.
 /// - The versions of any two nodes differ by at most one minor version. A controller manager or scheduler is never newer than the API
 ///   server on its node.
 /// - No API server is given a lower minor version to act as than one that has written to etcd, except by a rollback.

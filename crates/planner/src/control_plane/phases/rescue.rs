@@ -35,7 +35,23 @@ pub(crate) fn next(view: &View) -> PhaseResult {
         takes_part(it) && it.serves() && !is_rollback_barred(view, name, it)
     };
     heal(view, &[Component::ApiServer], |_, it| takes_part(it))
+        .or_else(|| replace_harmful_settings(view))
         .or_else(|| heal(view, &CONTROLLERS, can_heal))
+}
+
+/// Gives the desired settings to an API server that is of no use to clients. It has none to lose, so this waits neither for a leader nor
+/// for other API servers.
+fn replace_harmful_settings(view: &View) -> PhaseResult {
+    let mut failing = view.seen().filter(|(name, it)| {
+        it.is_failing && takes_part(it) && !view.observed.failed.contains_key(*name)
+    });
+    failing.find_map(|(name, facts)| {
+        let version = repair_version(view, facts, Component::ApiServer);
+        // After a manual edit of the unit, the process may have other settings than the provider gave it.
+        let part = facts.part(Component::ApiServer);
+        let is_outdated = part.runs_other(version) || !part.is_on_disk(version);
+        is_outdated.then(|| Next::Act(reconfigure(name, facts, Component::ApiServer, version)))
+    })
 }
 
 /// Returns true if a controller hangs with new settings, and the API server, which a rollback also restarts, must not be taken down.
@@ -123,16 +139,19 @@ fn repair(view: &View, name: &Name, facts: &Facts, component: Component) -> Phas
     if component != Component::ApiServer && is_early && part.on_disk.is_some() {
         return None;
     }
+    Some(Next::Act(reconfigure(name, facts, component, version)))
+}
+
+/// Returns the next step towards restarting a component with the desired settings and this version.
+fn reconfigure(name: &Name, facts: &Facts, component: Component, version: Version) -> Step {
+    if !facts.installed.contains(&version) {
+        return Step::InstallRelease { hosts: vec![name.clone()], version };
+    }
     // Controllers must not be newer than their API server, so they go back with it.
     let mut components = facts.newer_than(version);
     components.retain(|it| component == Component::ApiServer && *it != component);
     components.push(component);
-    let step = if facts.installed.contains(&version) {
-        Step::Reconfigure { host: host(), components, version }
-    } else {
-        Step::InstallRelease { hosts: vec![host()], version }
-    };
-    Some(Next::Act(step))
+    Step::Reconfigure { host: name.clone(), components, version }
 }
 
 /// Returns the version for a repaired component. A repair may install any desired version except a newer minor version, which needs a

@@ -50,6 +50,7 @@ pub struct Observed {
 
 /// Steps performed in this run whose effect an observation cannot show.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Done {
     /// A snapshot was taken and verified.
     pub snapshot: bool,
@@ -61,6 +62,8 @@ pub struct Done {
     pub defragmented: BTreeSet<MemberId>,
     /// Members that were started or restarted with their existing data.
     pub started: BTreeSet<Name>,
+    /// A member has failed its trial, and the spec has the previous settings again.
+    pub has_failed_trial: bool,
 }
 
 impl Done {

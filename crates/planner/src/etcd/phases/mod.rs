@@ -86,6 +86,7 @@ fn decide(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
         .or_else(|| promote_learner::next(&view))
         .or_else(|| rescue::next(&view))
         .or_else(|| space::next(&view))
+        .or_else(|| rolling_update::before_membership(&view))
         .or_else(|| add_members::next(&view))
         .or_else(|| remove_members::next(&view))
         .or_else(|| rolling_update::next(&view))

@@ -9,6 +9,7 @@ use crate::etcd::observed::{Certificates, Host, Member};
 use crate::etcd::refusal::Refusal;
 use crate::etcd::refusal::subject::Subject;
 use crate::etcd::steps::Step;
+use crate::host::Owner;
 
 /// The first minor version that cannot read v2 requests in the Raft log.
 const READS_NO_V2: u16 = 7;
@@ -24,6 +25,11 @@ struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
+    /// Returns true if no apply has finished since the member joined.
+    fn is_new(&self) -> bool {
+        self.member_view.facts.is_some_and(|it| it.owner == Owner::Unfinished)
+    }
+
     fn changes_minor(&self) -> bool {
         self.from.minor != self.to.minor
     }
@@ -78,6 +84,27 @@ pub(crate) fn settings(view: &View) -> PhaseResult {
     prepare(view, &candidates).or_else(|| roll_first(view, &candidates))
 }
 
+/// Returns the next step that rolls out the settings, if they must not wait for the changes of the membership.
+///
+/// An undo adds and removes no member. A member that has joined with the settings of an interrupted apply is corrected before the
+/// cluster relies on it. And the only member that stays gets new settings while the leaving ones can still serve.
+pub(crate) fn before_membership(view: &View) -> PhaseResult {
+    let voters = view.cluster.voters();
+    let shrinks_to_one =
+        view.desired.members.len() == 1 && 1 < voters && view.cluster.healthy() == voters;
+    let candidates = candidates(view, None);
+    // One of two members cannot move to another address, so a move follows the changes of the membership.
+    if candidates.iter().any(|it| !it.member.peer_urls.contains(&view.url(it.member_view))) {
+        return None;
+    }
+    let has_outdated_newcomer = candidates.iter().any(Candidate::is_new);
+    if !(view.observed.done.has_failed_trial || has_outdated_newcomer || shrinks_to_one) {
+        return None;
+    }
+    // A refusal may no longer hold after the changes of the membership.
+    settings(view).filter(|next| matches!(next, Next::Act(_)))
+}
+
 /// Returns the running members whose settings, peer URL or version must change. Without a `target`, each member keeps its version.
 fn candidates<'a>(view: &'a View<'a>, target: Option<Version>) -> Vec<Candidate<'a>> {
     let candidate = |member_view: &'a MemberView<'a>| {
@@ -114,12 +141,12 @@ fn prepare(view: &View, candidates: &[Candidate]) -> PhaseResult {
     (!hosts.is_empty()).then_some(Next::Act(Step::IssueCertificates { hosts }))
 }
 
-/// Returns the next step for the first candidate. Followers come before the leader, and a member whose new address is still in use
-/// comes last.
+/// Returns the next step for the first candidate. New members come first, and followers before the leader. A member whose new address
+/// is still in use comes last.
 fn roll_first(view: &View, candidates: &[Candidate]) -> PhaseResult {
     let first = candidates.iter().min_by_key(|candidate| {
         let is_address_taken = view.taken_by(candidate.member_view).is_some();
-        (is_address_taken, candidate.member.is_leader())
+        (is_address_taken, !candidate.is_new(), candidate.member.is_leader())
     })?;
     if let Some(other) = view.taken_by(first.member_view) {
         let name = first.member_view.name.clone();

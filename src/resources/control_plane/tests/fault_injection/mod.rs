@@ -16,6 +16,7 @@ mod proxies;
 mod recoveries;
 mod repairs;
 mod rotations;
+mod trials;
 mod versions;
 
 use std::collections::BTreeSet;

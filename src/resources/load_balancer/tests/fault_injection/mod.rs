@@ -10,6 +10,7 @@
 mod forecasts;
 mod instances;
 mod moves;
+mod trials;
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -118,6 +118,7 @@ const MACHINE: &Words<Machine> = &[
         (it.facts.owner, it.facts.is_begun) = (Owner::Unfinished, false);
     }),
     ("no units", |it| it.facts.parts = [Part::ABSENT; 3]),
+    ("refusing writes", |it| it.facts.is_failing = true),
     ("rolled back in this run", |it| it.has_failed = true),
     // Minor versions.
     ("emulating 1.34", |it| it.emulated = Some(34)),
@@ -201,6 +202,7 @@ const FLEET: &Words<Observed> = &[
     ("administrators not bound", |it| (it.has_admins, it.leaders) = (Some(false), None)),
     ("rewrite postponed", |it| it.in_cluster.postponed.extend([ClusterWork::Rewrite])),
     ("bindings postponed", |it| it.in_cluster.postponed.extend([ClusterWork::Bindings])),
+    ("election overdue", |it| it.in_cluster.is_election_overdue = true),
     ("election postponed", |it| it.in_cluster.postponed.extend([ClusterWork::Election])),
     ("one Secret undecryptable", |it| {
         let error = r#"unable to transform key "/registry/secrets/shop/db""#;

@@ -224,6 +224,7 @@ const MACHINE: &Words<Machine> = &[
     ("that lags", |it| it.status(|status| status.raft_index = 89)),
     ("that reported its name", |it| it.member.name.clone_from(&it.name)),
     // Interrupted creations.
+    ("unfinished", |it| it.facts.owner = Owner::Unfinished),
     ("claimed", |it| {
         (it.facts.owner, it.facts.certificates) = (Owner::Unfinished, Certificates::Good);
     }),
