@@ -27,6 +27,8 @@ model! {
         name: Value<String> = required().check(text("1 to 40 lower-case letters, digits and `-`, with no `-` at either end", |it| it.parse::<ClusterName>().is_ok())),
         /// Address at which clients reach the Kubernetes API, as `host:port`.
         endpoint: Value<String> = required().check(text("`host:port`, such as `api.example.test:6443`", |it| it.parse::<Endpoint>().is_ok())),
+        /// Former values of `endpoint` that are still open. Null unless the endpoint is being moved.
+        previous_endpoints: Value<Vec<String>> = optional(),
         /// CA certificate of the control plane, in PEM format.
         ca_certificate: Value<String> = required().check(crate::validation::checks::certificates()),
         /// Hosts of the control plane nodes, by node name.

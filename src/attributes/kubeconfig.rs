@@ -19,7 +19,7 @@ use super::control_plane_access::{
     ControlPlaneAccessModel, ControlPlaneClusterModel, open, open_cluster,
 };
 use crate::drivers::Issued;
-use crate::drivers::control_plane::{Access, Discovered, discover, issue};
+use crate::drivers::control_plane::{Access, Discovered, choose_endpoint, discover, issue};
 use crate::engine::Fleet;
 use crate::provider::Client;
 use crate::validation::client_certificate::{is_common_name, unsigned};
@@ -60,6 +60,21 @@ pub(crate) async fn credentials(
     sign(&fleet, &access, at, subject, context).await
 }
 
+/// Returns the endpoint that a kubeconfig should name. During a move, that is a previous endpoint until the new one answers.
+pub(crate) async fn endpoint_in_use(
+    client: &Client,
+    control_plane: &Value<ControlPlaneAccessModel>,
+) -> String {
+    let model = control_plane.or_default();
+    let (endpoint, previous) = (model.endpoint.or_default(), model.previous_endpoints.or_default());
+    match open(control_plane, &Path::root("control_plane"), client) {
+        Ok((access, fleet)) => {
+            Box::pin(choose_endpoint(&fleet, &access, &endpoint, &previous)).await
+        }
+        Err(_) => endpoint,
+    }
+}
+
 /// Like [`credentials`], for the attribute `cluster`. Also returns the endpoint and the CA, which it reads from the hosts.
 pub(crate) async fn discovered_credentials(
     client: &Client,
@@ -71,12 +86,14 @@ pub(crate) async fn discovered_credentials(
     let opened = open_cluster(cluster, &at, client);
     let (name, fleet) = opened.map_err(|unresolved| Diagnostics::from(unresolved.into_error()))?;
     let found = timeout(context.remaining(), discover(&fleet, &name, &id)).await;
-    let found = found
+    let mut found = found
         .unwrap_or_else(|_| Err(BTreeMap::new()))
         .map_err(|why| unsigned(("control plane", "node"), &at, &why))?;
     // Signing needs no addresses of API servers.
     let access = Access { name, ca: found.ca.clone(), nodes: BTreeMap::new() };
     let credentials = sign(&fleet, &access, at, subject, context).await?;
+    found.endpoint =
+        choose_endpoint(&fleet, &access, &found.endpoint, &found.previous_endpoints).await;
     Ok((found, credentials))
 }
 

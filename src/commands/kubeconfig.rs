@@ -97,7 +97,10 @@ pub(super) async fn run(arguments: &Arguments) -> io::Result<String> {
     let known = control_plane(&knowledge, name).await?;
     let credentials = sign(&knowledge, &known, subject).await?;
     let ca = known.access["ca_certificate"].as_str().unwrap_or_default();
-    let server = Server { endpoint: known.endpoint().unwrap_or_default(), ca, name: None };
+    let endpoint = endpoint(&knowledge, &known)
+        .await
+        .map_err(|errors| io::Error::other(explained(&errors)))?;
+    let server = Server { endpoint: &endpoint, ca, name: None };
     let text = if arguments.exec {
         inventory::write(
             &knowledge.inventory.credentials_path(&known),
@@ -116,6 +119,14 @@ pub(super) async fn run(arguments: &Arguments) -> io::Result<String> {
         format!("It is valid until {}", timestamp(credentials.expires))
     };
     Ok(format!("Wrote {} for the user {user}. {validity}.", path.display()))
+}
+
+async fn endpoint(
+    knowledge: &Knowledge,
+    known: &Known,
+) -> Result<String, tfplugin::diagnostics::Diagnostics> {
+    let (client, access) = (knowledge.client(&known.provider)?, configured(&known.access)?);
+    Ok(crate::attributes::kubeconfig::endpoint_in_use(&client, &Value::Known(access)).await)
 }
 
 /// Returns the current entry of the cluster's control plane.

@@ -121,7 +121,12 @@ impl Ephemeral for Kubeconfig {
             let signed = credentials(client, &model.control_plane, subject, context).await?;
             let access = model.control_plane.or_default();
             let ca = access.ca_certificate.or_default();
-            (access.name.or_default(), access.endpoint.or_default(), ca, signed)
+            (
+                access.name.or_default(),
+                kubeconfig::endpoint_in_use(client, &model.control_plane).await,
+                ca,
+                signed,
+            )
         };
         let tunnel =
             if model.tunnel.or_default() { Some(open_tunnel(client, &model).await?) } else { None };

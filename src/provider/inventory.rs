@@ -61,6 +61,12 @@ impl Known {
         self.access["endpoint"].as_str().filter(|_| self.resource == "ha_control_plane")
     }
 
+    /// Lists the endpoints of a control plane that stay open during a move.
+    pub(crate) fn previous_endpoints(&self) -> Vec<&str> {
+        let list = self.access["previous_endpoints"].as_array().into_iter().flatten();
+        list.filter_map(Json::as_str).collect()
+    }
+
     /// Lists the name and the SSH address of each host.
     pub(crate) fn hosts(&self) -> impl Iterator<Item = (&str, &str)> {
         let hosts = self.access["hosts"].as_object().into_iter().flatten();

@@ -25,7 +25,7 @@ pub(crate) fn refusal_with(outage: &Outage, endpoint: &str, lines: &[String]) ->
     let attribute = match outage {
         Outage::Closed { .. } | Outage::NoRecord(_) => "load_balancer",
         Outage::Astray { .. } | Outage::NoName(_) => "endpoint",
-        Outage::InUse { .. } => "previous_endpoints",
+        Outage::InUse { .. } | Outage::Unanswered { .. } => "previous_endpoints",
         Outage::Impatient(_) => "proxy_timeouts",
         // The apply would undo such an edit, so the error names no way past it.
         Outage::Unauthorized(_) | Outage::Order(_) => {

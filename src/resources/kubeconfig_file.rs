@@ -23,13 +23,17 @@ use time::OffsetDateTime;
 
 use crate::attributes::control_plane_access::ControlPlaneAccessModel;
 use crate::attributes::kubeconfig::{
-    self, ClientSubject, Credentials, Server, credentials, credentials_in, file,
+    self, ClientSubject, Credentials, Server, credentials, credentials_in, endpoint_in_use, file,
 };
 use crate::attributes::timestamp::timestamp;
 use crate::drivers::control_plane::ADMINISTRATORS;
 use crate::drivers::local_file::{create_file, read_file, remove_file, replace_file};
+use crate::engine::poll;
 use crate::provider::{Client, Ha};
 use crate::validation::client_certificate;
+
+/// The time for which the file waits for a new endpoint, whose load balancer or DNS record the same apply may be setting up.
+const NEW_ENDPOINT_PATIENCE: Duration = Duration::from_secs(30);
 
 model! {
     /// A kubeconfig file on the machine that runs Terraform, with its own client key and certificate.
@@ -42,7 +46,7 @@ model! {
         /// Same as `path`.
         id: Value<String> = computed(),
         /// The control plane to connect to: the attribute `access` of an `ha_control_plane`.
-        control_plane: Value<ControlPlaneAccessModel> = required().from_resource().changes("a new endpoint, CA or ID rewrites the file; any other change only updates the state"),
+        control_plane: Value<ControlPlaneAccessModel> = required().from_resource().changes("a change of the endpoints, the CA or the ID rewrites the file; any other change only updates the state"),
         /// Path of the file. Missing directories are created. An existing file is overwritten only if this resource wrote it for the
         /// same user and control plane.
         path: Value<String> = required().replaces().check(not_empty()),
@@ -72,6 +76,9 @@ pub(crate) struct PrivateState {
     /// The start of the certificate's validity, in Unix seconds. `until` is the end.
     since: i64,
     until: i64,
+    /// The previous endpoint that the file names, because the new one did not answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    previous_endpoint: Option<String>,
 }
 
 impl PrivateState {
@@ -80,6 +87,7 @@ impl PrivateState {
             digest: digest(content),
             since: credentials.begins.unix_timestamp(),
             until: credentials.expires.unix_timestamp(),
+            previous_endpoint: None,
         }
     }
 }
@@ -107,7 +115,7 @@ impl Resource for KubeconfigFile {
         wanted: Wanted<Self>,
         context: &Context,
     ) -> Created<Self> {
-        match write(client, wanted.planned, context, write_new).await {
+        match write(client, wanted.planned, Duration::ZERO, context, write_new).await {
             Ok((state, private)) => {
                 Created::Made(Applied { state, private, diags: Diagnostics::new() })
             }
@@ -115,7 +123,7 @@ impl Resource for KubeconfigFile {
         }
     }
 
-    async fn read(&self, _: &Client, object: Object<Self>, _: &Context) -> Read<Self> {
+    async fn read(&self, client: &Client, object: Object<Self>, _: &Context) -> Read<Self> {
         let Object { mut state, private, .. } = object;
         let path = state.path.or_default();
         match read_file(FilePath::new(&path)) {
@@ -123,7 +131,14 @@ impl Resource for KubeconfigFile {
             Ok(Some(file)) => {
                 let is_edited = file.is_open || digest(&file.content) != private.digest;
                 let now = OffsetDateTime::from(SystemTime::now()).unix_timestamp();
-                state.drift = Value::Known(drift(&path, &private, is_edited, now));
+                let mut drift = drift(&path, &private, is_edited, now);
+                if let Some(previous) = &private.previous_endpoint {
+                    let endpoint = endpoint_in_use(client, &state.control_plane).await;
+                    if endpoint != *previous {
+                        drift.push(format!("{path} names {previous}, and can move to {endpoint}"));
+                    }
+                }
+                state.drift = Value::Known(drift);
                 Read::Present(Applied { state, private, diags: Diagnostics::new() })
             }
             Err(err) => {
@@ -143,7 +158,13 @@ impl Resource for KubeconfigFile {
         if !is_rewritten(&before, &wanted.planned) {
             return Applied { state: wanted.planned, private, diags: Diagnostics::new() };
         }
-        match write(client, wanted.planned, context, |path, text, _| replace_file(path, text)).await
+        let endpoint = |model: &KubeconfigFileModel| model.control_plane.or_default().endpoint;
+        let moves = endpoint(&before) != endpoint(&wanted.planned);
+        let patience = if moves { NEW_ENDPOINT_PATIENCE } else { Duration::ZERO };
+        match write(client, wanted.planned, patience, context, |path, text, _| {
+            replace_file(path, text)
+        })
+        .await
         {
             Ok((state, private)) => Applied { state, private, diags: Diagnostics::new() },
             Err(diags) => Applied { state: before, private, diags },
@@ -242,7 +263,10 @@ fn writer_of(state: &KubeconfigFileModel, private: &PrivateState, content: &[u8]
 /// Returns the credentials in `content` if it is exactly the file that this resource renders for the same user and control plane.
 fn written_for(model: &KubeconfigFileModel, content: &[u8]) -> Option<Credentials> {
     let found = credentials_in(std::str::from_utf8(content).ok()?)?;
-    (content == text(model, &found).as_bytes()).then_some(found)
+    let access = model.control_plane.or_default();
+    let mut endpoints = access.previous_endpoints.or_default();
+    endpoints.push(access.endpoint.or_default());
+    endpoints.iter().any(|it| content == text(model, it, &found).as_bytes()).then_some(found)
 }
 
 /// Writes the file of a new resource. With `create_before_destroy`, it overwrites the file of the resource that it replaces.
@@ -254,23 +278,24 @@ fn write_new(path: &FilePath, text: &[u8], planned: &KubeconfigFileModel) -> io:
     }
 }
 
-fn text(model: &KubeconfigFileModel, credentials: &Credentials) -> String {
+fn text(model: &KubeconfigFileModel, endpoint: &str, credentials: &Credentials) -> String {
     let access = model.control_plane.or_default();
-    let [name, endpoint, ca] =
-        [&access.name, &access.endpoint, &access.ca_certificate].map(Value::or_default);
-    file(
-        &name,
-        Server { endpoint: &endpoint, ca: &ca, name: None },
-        &model.user.or_default(),
-        credentials,
-    )
+    let [name, ca] = [&access.name, &access.ca_certificate].map(Value::or_default);
+    file(&name, Server { endpoint, ca: &ca, name: None }, &model.user.or_default(), credentials)
 }
 
 /// Returns true if the update must rewrite the file with a new certificate.
 fn is_rewritten(before: &KubeconfigFileModel, planned: &KubeconfigFileModel) -> bool {
     let cluster = |model: &KubeconfigFileModel| {
         let access = model.control_plane.known();
-        access.map(|it| (it.endpoint.clone(), it.ca_certificate.clone(), it.id.clone()))
+        access.map(|it| {
+            (
+                it.endpoint.clone(),
+                it.previous_endpoints.clone(),
+                it.ca_certificate.clone(),
+                it.id.clone(),
+            )
+        })
     };
     before.drift.known().is_some_and(|it| !it.is_empty())
         || before.user != planned.user
@@ -292,9 +317,11 @@ fn drift(path: &str, private: &PrivateState, is_edited: bool, now: i64) -> Vec<S
     found
 }
 
+/// Writes the file. During a move, it waits up to `patience` for the new endpoint to answer.
 async fn write(
     client: &Client,
     planned: KubeconfigFileModel,
+    patience: Duration,
     context: &Context,
     put: fn(&FilePath, &[u8], &KubeconfigFileModel) -> io::Result<()>,
 ) -> Result<(KubeconfigFileModel, PrivateState), Diagnostics> {
@@ -305,7 +332,10 @@ async fn write(
     let group = groups.first().map_or(ADMINISTRATORS, |it| it);
     let subject = ClientSubject { user: &user, group, ttl };
     let credentials = credentials(client, &planned.control_plane, subject, context).await?;
-    let text = text(&planned, &credentials);
+    let new_endpoint = planned.control_plane.or_default().endpoint.or_default();
+    let choose = || endpoint_in_use(client, &planned.control_plane);
+    let endpoint = poll(patience, Duration::from_secs(1), choose, |it| *it == new_endpoint).await;
+    let text = text(&planned, &endpoint, &credentials);
     put(FilePath::new(&path), text.as_bytes(), &planned).map_err(|err| {
         let diag = file_error(summary, &path, &err);
         if err.kind() == io::ErrorKind::AlreadyExists {
@@ -313,7 +343,9 @@ async fn write(
         }
         diag
     })?;
-    let private = PrivateState::of(text.as_bytes(), &credentials);
+    let previous_endpoint = (endpoint != new_endpoint).then_some(endpoint);
+    let private =
+        PrivateState { previous_endpoint, ..PrivateState::of(text.as_bytes(), &credentials) };
     let expires_at = Value::Known(timestamp(credentials.expires));
     Ok((KubeconfigFileModel { id: planned.path.clone(), expires_at, ..planned }, private))
 }
@@ -388,7 +420,10 @@ mod tests {
         let (old, new) = (self_signed(), self_signed());
         let mut state = model(&json!({"path": path}), &json!({}));
         state.expires_at = timestamp(old.expires).into();
-        let (before, after) = (text(&state, &old), text(&state, &new));
+        let (before, after) = (
+            text(&state, &state.control_plane.or_default().endpoint.or_default(), &old),
+            text(&state, &state.control_plane.or_default().endpoint.or_default(), &new),
+        );
         write_new(&path, before.as_bytes(), &state).unwrap();
         write_new(&path, after.as_bytes(), &state).unwrap();
         let of_other_user = model(&json!({"path": path, "user": "b"}), &json!({}));
@@ -411,7 +446,8 @@ mod tests {
         let credentials = self_signed();
         let mut state = model(&json!({"path": path, "user": "b"}), &json!({}));
         state.expires_at = timestamp(credentials.expires).into();
-        let written = text(&state, &credentials);
+        let written =
+            text(&state, &state.control_plane.or_default().endpoint.or_default(), &credentials);
         let client = client(json!({}), &[]);
         let context = Context::new(CancellationToken::default(), Duration::from_secs(9));
         for (content, is_kept) in [(written.clone(), false), (format!("{written}# mine\n"), true)] {
@@ -437,7 +473,7 @@ mod tests {
 
     #[test]
     fn renews_in_last_third() {
-        let private = PrivateState { digest: String::new(), since: 0, until: 900 };
+        let private = PrivateState { since: 0, until: 900, ..PrivateState::default() };
         assert_eq!(drift("config", &private, false, 599), [""; 0]);
         let expires = "the certificate in config expires at 1970-01-01T00:15:00Z";
         assert_eq!(drift("config", &private, false, 600), [expires]);

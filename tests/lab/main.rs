@@ -52,4 +52,5 @@ mod secrets;
 mod ssh;
 mod story;
 mod systemd;
+mod trials;
 mod unusable_hosts;

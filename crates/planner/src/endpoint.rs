@@ -84,6 +84,18 @@ pub enum Outage {
         /// The names of the nodes and add-ons.
         clients: Vec<String>,
     },
+    /// A previous endpoint is removed before the new one works.
+    #[error(
+        "{closed} would be closed, but the API does not answer at the new endpoint {endpoint}: {reason}. Keep {closed} in `previous_endpoints` until it does"
+    )]
+    Unanswered {
+        /// The previous endpoint.
+        closed: String,
+        /// The new endpoint.
+        endpoint: String,
+        /// The result of the probe of the new endpoint.
+        reason: String,
+    },
     /// The proxies would close connections that only wait for an answer. The field names the timeout.
     #[error(
         "with this `{0}` timeout, the load balancer would cut off requests and watches. Check its unit, and choose 10 s or more"

@@ -4,6 +4,9 @@ resource "ha_dns_record" "api" {
   name    = "api"
   type    = "A"
   records = ["10.0.0.100"]
+
+  # The apply then refuses new addresses at which nothing accepts connections.
+  service_port = 6443
 }
 
 # Two addresses with a TTL of one minute. The apply waits until all name servers of the zone serve them.

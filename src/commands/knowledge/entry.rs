@@ -132,6 +132,9 @@ async fn access(
         }
         control_plane::KIND => {
             access["endpoint"] = applied["endpoint"].clone();
+            if applied["previous_endpoints"].as_array().is_some_and(|list| !list.is_empty()) {
+                access["previous_endpoints"] = applied["previous_endpoints"].clone();
+            }
             access["port"] = applied["port"].clone();
             control_plane_ca(survey, record, hosts).await
         }

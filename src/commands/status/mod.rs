@@ -5,7 +5,7 @@ mod report;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use futures_util::future::{OptionFuture, join_all};
+use futures_util::future::join_all;
 use planner::health::{Advisory, Health};
 use planner::operation::Role;
 use tfplugin::diagnostics::Diagnostics;
@@ -14,7 +14,7 @@ pub(super) use self::report::LAYERS;
 use self::report::{Checked, Status};
 use super::knowledge::{Knowledge, selection};
 use super::terminal::{ClusterOption, Format};
-use crate::drivers::control_plane::probe_endpoint;
+use crate::drivers::control_plane::{Probed, probe_endpoint, probe_own_endpoint};
 use crate::drivers::layer::Layer;
 use crate::engine::Fleet;
 use crate::provider::inventory::{Known, explained};
@@ -115,6 +115,23 @@ fn open(
     }
 }
 
+/// Probes the endpoint of a control plane, and then its previous endpoints.
+async fn probe_endpoints(known: &Known, layer: &Layer, fleet: &Fleet) -> Vec<(String, Probed)> {
+    let Layer::ControlPlane(access) = layer else { return Vec::new() };
+    let previous = known.previous_endpoints();
+    let probe = async |text: &str| {
+        let endpoint = text.parse().ok()?;
+        let probed = if previous.is_empty() {
+            probe_endpoint(fleet, &endpoint).await
+        } else {
+            probe_own_endpoint(fleet, access, &endpoint).await
+        };
+        Some((text.to_owned(), probed))
+    };
+    let all = known.endpoint().into_iter().chain(previous.iter().copied());
+    join_all(all.map(probe)).await.into_iter().flatten().collect()
+}
+
 async fn check_layer<'a>(knowledge: &Knowledge, known: &'a Known, all: &[Known]) -> Checked<'a> {
     let (layer, fleet) = match open(knowledge, known, all) {
         Ok(opened) => opened,
@@ -125,13 +142,12 @@ async fn check_layer<'a>(knowledge: &Knowledge, known: &'a Known, all: &[Known])
             return Checked {
                 known,
                 health: Health { hosts: hosts.collect(), ..Health::default() },
-                api: None,
+                api: Vec::new(),
             };
         }
     };
-    let endpoint = known.endpoint().and_then(|it| it.parse().ok());
-    let probe = OptionFuture::from(endpoint.as_ref().map(|it| probe_endpoint(&fleet, it)));
-    let (mut health, api) = tokio::join!(layer.check(&fleet, soon()), probe);
+    let (mut health, api) =
+        tokio::join!(layer.check(&fleet, soon()), probe_endpoints(known, &layer, &fleet));
     health.topology.zones =
         known.zones().0.into_iter().filter_map(|(host, zone)| Some((host, zone?))).collect();
     let is_own_pool =

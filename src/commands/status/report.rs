@@ -27,8 +27,8 @@ const GUIDE: &str =
 pub(super) struct Checked<'a> {
     pub(super) known: &'a Known,
     pub(super) health: Health,
-    /// The probe of a control plane's endpoint.
-    pub(super) api: Option<Probed>,
+    /// The probes of a control plane's endpoint, and then of its previous endpoints.
+    pub(super) api: Vec<(String, Probed)>,
 }
 
 /// The whole output. `--json` prints its fields.
@@ -49,6 +49,19 @@ struct EndpointStatus {
     answers: Option<bool>,
     /// The reason why this machine got no answer.
     reason: Option<String>,
+    /// `None` unless the endpoint is being moved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    role: Option<EndpointRole>,
+    /// True if no endpoint of the control plane answers.
+    #[serde(skip)]
+    is_api_down: bool,
+}
+
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum EndpointRole {
+    New,
+    Previous,
 }
 
 #[derive(Serialize)]
@@ -99,18 +112,20 @@ struct HostStatus {
 impl Status {
     /// Judges the layers, which must be in the order of [`LAYERS`].
     pub(super) fn new(checked: &[Checked<'_>]) -> Self {
-        let endpoints: Vec<_> = checked.iter().filter_map(EndpointStatus::new).collect();
+        let endpoints: Vec<_> = checked.iter().flat_map(EndpointStatus::all).collect();
         let lacks_api = |known: &Known| {
             let is_own = |it: &&EndpointStatus| known.cluster() == Some(it.name.as_str());
             known.resource == "ha_node_pool"
-                && endpoints.iter().filter(is_own).any(|it| it.answers == Some(false))
+                && endpoints.iter().filter(is_own).any(|it| it.is_api_down)
         };
         let layers: Vec<_> = checked
             .iter()
             .map(|it| Layer { health: &it.health, lacks_api: lacks_api(it.known) })
             .collect();
         let diagnosis = diagnose(&layers);
-        let answers = !endpoints.is_empty() && endpoints.iter().all(|it| it.answers == Some(true));
+        let has_answer =
+            |name: &str| endpoints.iter().any(|it| it.name == name && it.answers == Some(true));
+        let answers = !endpoints.is_empty() && endpoints.iter().all(|it| has_answer(&it.name));
         let layers: Vec<_> = checked
             .iter()
             .enumerate()
@@ -170,27 +185,39 @@ impl Status {
 }
 
 impl EndpointStatus {
-    fn new(checked: &Checked<'_>) -> Option<Self> {
-        let (answers, reason) = match checked.api.clone()? {
-            Probed::Answers => (Some(true), None),
-            // A load balancer accepts connections even without a backend.
-            Probed::OnlyFromHosts(reason) if !checked.health.is_down() => (None, Some(reason)),
-            Probed::OnlyFromHosts(reason) | Probed::Fails(reason) => (Some(false), Some(reason)),
-        };
-        Some(Self {
-            name: checked.known.name().to_owned(),
-            endpoint: checked.known.endpoint()?.to_owned(),
-            answers,
-            reason,
-        })
+    fn all(checked: &Checked<'_>) -> Vec<Self> {
+        let mut all = Vec::new();
+        for (endpoint, probed) in checked.api.clone() {
+            let (answers, reason) = match probed {
+                Probed::Answers => (Some(true), None),
+                // A load balancer accepts connections even without a backend.
+                Probed::OnlyFromHosts(reason) if !checked.health.is_down() => (None, Some(reason)),
+                Probed::OnlyFromHosts(reason) | Probed::Fails(reason) => {
+                    (Some(false), Some(reason))
+                }
+            };
+            let role = if all.is_empty() { EndpointRole::New } else { EndpointRole::Previous };
+            let (name, role) =
+                (checked.known.name().to_owned(), (1 < checked.api.len()).then_some(role));
+            all.push(Self { name, endpoint, answers, reason, role, is_api_down: false });
+        }
+        let is_api_down = all.iter().all(|it| it.answers == Some(false));
+        all.into_iter().map(|it| Self { is_api_down, ..it }).collect()
     }
 
     fn line(&self) -> String {
-        let (Self { name, endpoint, .. }, reason) =
-            (self, self.reason.as_deref().unwrap_or_default());
+        let (name, reason) = (&self.name, self.reason.as_deref().unwrap_or_default());
+        let endpoint = match self.role {
+            None => self.endpoint.clone(),
+            Some(EndpointRole::New) => format!("its new endpoint {}", self.endpoint),
+            Some(EndpointRole::Previous) => format!("its previous endpoint {}", self.endpoint),
+        };
         match self.answers {
             Some(true) => format!("The API of {name} answers at {endpoint}."),
-            Some(false) => format!("The API of {name} is DOWN at {endpoint}: {reason}."),
+            Some(false) if self.is_api_down => {
+                format!("The API of {name} is DOWN at {endpoint}: {reason}.")
+            }
+            Some(false) => format!("The API of {name} does not answer at {endpoint}: {reason}."),
             None => format!(
                 "The API of {name} accepts connections at {endpoint} from its hosts, but not from this machine: {reason}."
             ),
@@ -338,13 +365,16 @@ mod tests {
             known("ha_node_pool", "web", &["a", "w1"]),
         ];
         let status = Status::new(&[
-            Checked { known: &all[0], health: etcd, api: None },
+            Checked { known: &all[0], health: etcd, api: Vec::new() },
             Checked {
                 known: &all[1],
                 health: servers,
-                api: Some(Probed::Fails("the connection timed out".to_owned())),
+                api: vec![(
+                    "api.test:6443".to_owned(),
+                    Probed::Fails("the connection timed out".to_owned()),
+                )],
             },
-            Checked { known: &all[2], health: pool, api: None },
+            Checked { known: &all[2], health: pool, api: Vec::new() },
         ]);
         let text = status.text();
         let lines: Vec<_> = text
@@ -387,13 +417,29 @@ node pool web: healthy, tolerates 1 failed host";
     }
 
     #[test]
+    fn reports_both_endpoints_of_move() {
+        let known = known("ha_control_plane", "prod", &["a"]);
+        let api = vec![
+            ("new.test:6443".to_owned(), Probed::Fails("the connection timed out".to_owned())),
+            ("old.test:6443".to_owned(), Probed::Answers),
+        ];
+        let status = Status::new(&[Checked { known: &known, health: health(&["a"], &["a"]), api }]);
+        let expected = "\
+The API of prod does not answer at its new endpoint new.test:6443: the connection timed out.
+The API of prod answers at its previous endpoint old.test:6443.
+";
+        assert!(status.text().starts_with(expected), "{}", status.text());
+        assert_eq!(json!(status)["endpoints"][1]["role"], "previous");
+    }
+
+    #[test]
     fn blames_way_to_endpoint_if_all_layers_work() {
         let known = known("ha_control_plane", "prod", &["a"]);
         let status = |api| {
             Status::new(&[Checked {
                 known: &known,
                 health: health(&["a"], &["a"]),
-                api: Some(api),
+                api: vec![("api.test:6443".to_owned(), api)],
             }])
         };
         let failed = status(Probed::Fails("the name is unknown".to_owned()));

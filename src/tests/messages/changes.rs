@@ -24,6 +24,11 @@ pub(super) fn all() -> Vec<String> {
         Outage::Unauthorized(s("/health")),
         Outage::Order(s("/readyz")),
         Outage::Impatient("tunnel"),
+        Outage::Unanswered {
+            closed: s("api.example.test:6443"),
+            endpoint: s("10.0.0.101:6443"),
+            reason: s("the connection timed out"),
+        },
         Outage::InUse { endpoint: s("api.example.test:6443"), clients: vec![s("w2")] },
     ];
     let mut found: Vec<_> = outages.iter().map(|it| refusal(it, "api.example.test:6443")).collect();

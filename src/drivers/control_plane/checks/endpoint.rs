@@ -18,7 +18,7 @@ use crate::engine::{Fleet, chain};
 /// The time in which the endpoint must accept a connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 /// The time in which a host must have tried to connect.
-const HOST_LIMIT: Duration = Duration::from_secs(10);
+pub(super) const HOST_LIMIT: Duration = Duration::from_secs(10);
 
 /// The result of a probe. Each reason is a clause for a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,9 +86,7 @@ pub async fn resolve(fleet: &Fleet, name: &str) -> BTreeSet<IpAddr> {
 /// # Errors
 /// Returns the reason if no TCP connection was made.
 async fn ask(server: (&str, u16)) -> Result<Probed, String> {
-    let connected = timeout(CONNECT_LIMIT, TcpStream::connect(server)).await;
-    let stream =
-        connected.map_err(|_| "the connection timed out".to_owned())?.map_err(|it| chain(&it))?;
+    let stream = connect(server).await?;
     let address = stream.peer_addr().map_err(|it| chain(&it))?.ip();
     let asked = async { Api::open_anonymous(stream, address).await?.is_ready_or_refuses().await };
     Ok(match asked.await {
@@ -98,4 +96,13 @@ async fn ask(server: (&str, u16)) -> Result<Probed, String> {
             Probed::Fails("the connection is accepted, but no API server answers on it".to_owned())
         }
     })
+}
+
+/// Connects from this machine.
+///
+/// # Errors
+/// Returns the reason if no connection was made.
+pub(super) async fn connect(server: (&str, u16)) -> Result<TcpStream, String> {
+    let connected = timeout(CONNECT_LIMIT, TcpStream::connect(server)).await;
+    connected.map_err(|_| "the connection timed out".to_owned())?.map_err(|it| chain(&it))
 }

@@ -4,6 +4,7 @@ mod drift;
 pub(super) mod endpoint;
 pub(super) mod health;
 pub(super) mod issuers;
+pub(super) mod moving_endpoint;
 pub(super) mod preflight;
 pub(crate) mod probe;
 pub(super) mod status;

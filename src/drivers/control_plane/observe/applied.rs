@@ -12,6 +12,7 @@ use crate::engine::record::view;
 #[serde(default)]
 pub(crate) struct Links {
     pub(crate) endpoint: Option<String>,
+    pub(crate) previous_endpoints: Option<Vec<String>>,
     pub(crate) etcd: Etcd,
     pub(crate) nodes: BTreeMap<String, Node>,
 }

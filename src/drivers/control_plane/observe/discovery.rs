@@ -26,6 +26,8 @@ const GRACE: Duration = Duration::from_secs(2);
 pub struct Discovered {
     /// The address of the API, as `host:port`.
     pub endpoint: String,
+    /// The endpoints that stay open during a move.
+    pub previous_endpoints: Vec<String>,
     /// The CA certificates for clients, in PEM.
     pub ca: String,
     /// The revision of the host's rotation file, or 0 if no CA was ever rotated.
@@ -85,7 +87,8 @@ async fn read(host: &Host, name: &ClusterName, id: &str) -> Result<Discovered, H
     if record.id != id {
         return Err(failed("the host belongs to another control plane of the same name"));
     }
-    let endpoint = Links::of(&record.applied).endpoint.unwrap_or_default();
+    let links = Links::of(&record.applied);
+    let endpoint = links.endpoint.unwrap_or_default();
     if endpoint.parse::<Endpoint>().is_err() {
         return Err(failed("the record has no valid endpoint"));
     }
@@ -103,5 +106,6 @@ async fn read(host: &Host, name: &ClusterName, id: &str) -> Result<Discovered, H
     if issuers(&bundle).is_empty() {
         return Err(failed("the host has no CA certificate"));
     }
-    Ok(Discovered { endpoint, ca: bundle, revision: rotation.revision })
+    let previous_endpoints = links.previous_endpoints.unwrap_or_default();
+    Ok(Discovered { endpoint, previous_endpoints, ca: bundle, revision: rotation.revision })
 }

@@ -16,7 +16,7 @@ use tfplugin::value::Value;
 
 use super::{ControlPlaneModel, endpoints};
 use crate::attributes::control_plane_access;
-use crate::drivers::control_plane::{Probed, probe_endpoint, resolve};
+use crate::drivers::control_plane::{Probed, Session, probe_endpoint, probe_own_endpoint, resolve};
 use crate::drivers::node_pool::clients_of;
 use crate::engine::Fleet;
 use crate::lifecycle::host_resource::OnHosts;
@@ -66,6 +66,9 @@ pub(crate) async fn preview(
     let new: Endpoint = planned.endpoint.known()?.parse().ok()?;
     let kept = endpoints::all(planned);
     let session = control_plane_access::session(&prior.access, client).ok()?;
+    if let Some(refusal) = refuse_early_end_of_move(&session, prior, change).await {
+        return Some(refusal);
+    }
     let mut warning = None;
     for (index, endpoint) in endpoints::all(prior).iter().enumerate() {
         let is_kept = kept.contains(endpoint);
@@ -99,6 +102,41 @@ pub(crate) async fn preview(
             interrupts(&before, &after).then(|| interruption(&Vec::from_iter(before.listeners)));
     }
     warning
+}
+
+/// Refuses to remove a previous endpoint that works, while none of the remaining endpoints does.
+async fn refuse_early_end_of_move(
+    session: &Session,
+    prior: &ControlPlaneModel,
+    change: &Planning<OnHosts<ControlPlane>>,
+) -> Option<Diagnostic> {
+    let (Session { fleet, access, .. }, kept) = (session, endpoints::all(&change.planned));
+    let mut closed: Vec<_> = endpoints::all(prior).into_iter().skip(1).collect();
+    closed.retain(|it| {
+        !kept.contains(it) && !is_allowed(&change.config.allow_outage_of, &it.to_string())
+    });
+    if closed.is_empty() || change.planned.previous_endpoints.is_unknown() {
+        return None;
+    }
+    let mut reasons = Vec::new();
+    for endpoint in &kept {
+        let Probed::Fails(reason) = probe_own_endpoint(fleet, access, endpoint).await else {
+            return None;
+        };
+        reasons.push(reason);
+    }
+    for endpoint in closed {
+        if !matches!(probe_own_endpoint(fleet, access, &endpoint).await, Probed::Fails(_)) {
+            let closed = endpoint.to_string();
+            let outage = Outage::Unanswered {
+                closed: closed.clone(),
+                endpoint: kept.first()?.to_string(),
+                reason: reasons.first()?.clone(),
+            };
+            return Some(refusal_with(&outage, &closed, &[]));
+        }
+    }
+    None
 }
 
 /// Returns the arguments of the module that keep an endpoint open while its clients move.

@@ -303,6 +303,10 @@ pub(super) fn complete(model: &mut ControlPlaneModel) {
         id: model.id.clone(),
         name: model.name.clone(),
         endpoint: model.endpoint.clone(),
+        previous_endpoints: match &model.previous_endpoints {
+            Value::Known(list) if list.is_empty() => Value::Null,
+            other => other.clone(),
+        },
         ca_certificate: model.ca_certificate.clone(),
         hosts: Value::Known(hosts),
         port: model.port.clone(),
