@@ -3,7 +3,7 @@
 mod nodes;
 mod service;
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use harness::engine::Engine;
 use harness::lab::availability::{Fault, Outcome, Role, Trial};
@@ -45,6 +45,28 @@ fn shown(on: &Stacked, units: &[&str], property: &str) -> [String; 3] {
 
 mod soak {
     use super::*;
+
+    #[test]
+    fn rides_out_slow_disks_with_long_election_timeout() {
+        let Some(on) = Stacked::new(Engine::Terraform, 3) else { return };
+        on.configure(&THREE, &[], "etcd_election_timeout = \"5s\"");
+        on.at.apply();
+        let topology = on.topology(&THREE, &THREE);
+        let mut trial = Trial::start(&topology);
+        let began = SystemTime::now();
+        let outcome = trial.slow_down_disks(Duration::from_mins(1));
+
+        let log = on.journal(&THREE, began);
+        let count = |text: &str| log.matches(text).count();
+        let (stalls, transfers) = (count("slow fdatasync"), count("starts to transfer leadership"));
+        let aborted = count("abort previous transferring");
+        eprintln!(
+            "{stalls} stalls, {transfers} transfers, {aborted} aborted for another successor"
+        );
+        assert!(3 <= stalls);
+        assert_eq!((transfers, outcome.cut, outcome.lap.failed), (0, 0, 0), "{outcome:?}");
+        assert!(0 < outcome.lap.writes && outcome.exits == 0, "{outcome:?}");
+    }
 
     #[test]
     fn carries_on_during_single_faults() {

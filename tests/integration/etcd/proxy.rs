@@ -134,6 +134,12 @@ mod ci {
         proxy.is_watched(&mut watch, "after the pause");
         assert_eq!(proxy.until("all members pass", |it| it.passing().len() == 3).cut, 0);
 
+        // With the default election timeout, this pause would cost a member its connections.
+        signal(&on, &["a"], Signal::STOP);
+        sleep(Duration::from_secs(2));
+        signal(&on, &["a"], Signal::CONT);
+        assert_eq!(proxy.until("all members pass", |it| it.passing().len() == 3).cut, 0);
+
         signal(&on, &["a"], Signal::STOP);
         proxy.until("the watch is cut", |it| 0 < it.cut);
         proxy.is_watched(&mut watch, "without a");

@@ -14,6 +14,7 @@ mod last_snapshot;
 mod members;
 mod metrics;
 mod renewals;
+mod timing;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -38,6 +39,7 @@ pub use self::health::{Health, health};
 pub use self::last_snapshot::{Cover, CoverKey};
 pub use self::members::{Member, Members};
 pub use self::metrics::{Transfers, snapshots_saved, transfers};
+pub use self::timing::election_timeout;
 
 /// Timeout for ordinary calls. etcd itself gives up after 7 s (`ReqTimeout` with the default election timeout).
 const LIMIT: Duration = Duration::from_secs(10);

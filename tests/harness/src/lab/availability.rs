@@ -153,7 +153,7 @@ impl<'a> Trial<'a> {
                 Fault::OneWay => lab.block_port(PEER_PORT, End::Anyone, End::Host(host)),
                 Fault::Flapping => on.flap(host, end),
                 Fault::Frozen => kill_process(member, Signal::STOP).unwrap(),
-                Fault::StalledDisk => tracer = Some(stall_disk(member)),
+                Fault::StalledDisk => tracer = Some(stall_disk(member, "delay_enter=600s")),
             }
             sleep(end.saturating_duration_since(Instant::now()));
         });
@@ -168,6 +168,18 @@ impl<'a> Trial<'a> {
             sleep(AFTERMATH);
         });
         [during, after]
+    }
+
+    /// Observes the cluster for the time `lasts`, while every 90th sync of each thread of each member takes 2.5 s.
+    pub fn slow_down_disks(&mut self, lasts: Duration) -> Outcome {
+        let on = self.on;
+        let slow_down = |host: &usize| {
+            stall_disk(on.lab.process(*host, "etcd").unwrap().0, "delay_enter=2500ms:when=90+90")
+        };
+        self.during("all disks stall now and then", || {
+            let _tracers: Vec<_> = on.members.iter().map(slow_down).collect();
+            sleep(lasts);
+        })
     }
 
     /// Stops all members for the time `lasts`, as a snapshot of their virtual machines does, and observes the cluster for 25 s more.
@@ -187,14 +199,15 @@ impl<'a> Trial<'a> {
     }
 }
 
-fn stall_disk(process: Pid) -> Daemon {
+/// Delays the syncs of a process by `delay`, which is an option of strace, until the result is dropped.
+fn stall_disk(process: Pid, delay: &str) -> Daemon {
     let mut strace = Command::new("strace");
     strace.args([
         "-f",
         "-e",
         "trace=fsync,fdatasync",
         "-e",
-        "inject=fsync,fdatasync:delay_enter=600s",
+        &format!("inject=fsync,fdatasync:{delay}"),
     ]);
     Daemon::start(strace.args(["-p", &process.to_string()]).stderr(Stdio::null()))
 }

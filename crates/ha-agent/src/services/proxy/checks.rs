@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clients::etcd::{Api, Credentials};
+use clients::etcd::{Api, Credentials, election_timeout};
 use formats::etcd_proxy::SERVER_NAME;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
@@ -43,21 +43,35 @@ const TRANSFER_TIME: Duration = Duration::from_secs(1);
 /// Checks a member until the task is aborted.
 pub(super) async fn follow(proxy: Arc<Proxy>, at: SocketAddr) {
     let mut logged = Logged::default();
+    let mut knows_election = false;
     loop {
         let opened = open(&proxy, at).await.map_err(|it| chain(&*it));
         proxy.note_handshake(at, opened.as_ref().map(drop).map_err(Clone::clone));
         let (checked, pause) = match opened {
             Ok(api) => tokio::select! {
                 checked = check_repeatedly(&proxy, at, &api, &mut logged) => (checked, INTERVAL),
-                never = follow_leader(&proxy, at, &api) => match never {},
+                never = async {
+                    knows_election = knows_election || learn_election(&proxy, at).await.is_some();
+                    follow_leader(&proxy, at, &api).await
+                } => match never {},
             },
             Err(error) => (Err(error), RECONNECT_PAUSE),
         };
         let Err(error) = checked else { continue };
+        // The member may be restarting with other settings.
+        knows_election = false;
         proxy.pool.state().routing.fail(at);
         log_once(&mut logged, Some(format!("{at} fails its check: {error}")));
         sleep(pause).await;
     }
+}
+
+/// Asks a member for its election timeout, from which the proxy's patience follows. Returns `None` if it does not tell.
+async fn learn_election(proxy: &Proxy, at: SocketAddr) -> Option<()> {
+    let credentials = credentials(proxy).await.ok()?;
+    let timeout = election_timeout(connect(at).await.ok()?, SERVER_NAME, &credentials).await?;
+    proxy.set_election(at, Some(timeout));
+    Some(())
 }
 
 /// Checks a member on one connection. `logged` has the failures since the member last passed a check.
@@ -143,7 +157,8 @@ async fn follow_leader(proxy: &Proxy, at: SocketAddr, api: &Api) -> Infallible {
         };
         log(&format!("moving etcd's leadership from {at} to {successor:x}: it slows the cluster"));
         // etcd does not answer if it abandons the transfer. The next round then asks again.
-        if let Ok(Err(error)) = timeout(TRANSFER_TIME, api.move_leader(successor)).await {
+        let limit = TRANSFER_TIME + proxy.leadership().grace();
+        if let Ok(Err(error)) = timeout(limit, api.move_leader(successor)).await {
             log(&chain(&error));
         }
     }

@@ -108,6 +108,13 @@ impl Proxy {
         lock(&self.leadership)
     }
 
+    /// Records the election timeout of a member, or forgets it, and adapts the waits before a cut or a transfer.
+    pub(super) fn set_election(&self, at: SocketAddr, timeout: Option<Duration>) {
+        self.leadership().set_election(at, timeout);
+        let grace = self.leadership().grace();
+        self.pool.state().routing.set_grace(grace);
+    }
+
     pub(super) fn credentials(&self) -> [String; 3] {
         lock(&self.credentials).clone()
     }
@@ -125,6 +132,7 @@ impl Proxy {
         let mut checked = lock(&self.checked);
         for (at, gone) in checked.extract_if(.., |it, _| !members.contains(it)) {
             gone.task.abort();
+            self.set_election(at, None);
             log(&format!("{at} is no longer a member"));
         }
         for at in members {
@@ -143,7 +151,8 @@ impl Proxy {
         loop {
             sleep(INTERVAL).await;
             let last_pass = self.pool.state().routing.last_pass().unwrap_or(began);
-            self.use_members(OUTAGE <= last_pass.elapsed());
+            let outage = OUTAGE + self.leadership().grace();
+            self.use_members(outage <= last_pass.elapsed());
         }
     }
 

@@ -37,6 +37,9 @@ pub(super) struct Answer {
     pub(super) took: Duration,
 }
 
+/// etcd's default election timeout, for which the times of the proxy are chosen.
+const USUAL_ELECTION: Duration = Duration::from_secs(1);
+
 /// The recent answers of the members.
 #[derive(Debug, Default)]
 pub(super) struct Leadership {
@@ -49,6 +52,8 @@ pub(super) struct Leadership {
     /// The last time at which a follower was found to be late too.
     slow_follower: Option<Instant>,
     transfer: Option<Transfer>,
+    /// The election timeout of each member that has reported one.
+    elections: BTreeMap<SocketAddr, Duration>,
     members: BTreeMap<SocketAddr, Member>,
 }
 
@@ -67,6 +72,19 @@ struct Member {
 }
 
 impl Leadership {
+    /// Records the election timeout of a member, or forgets it.
+    pub(super) fn set_election(&mut self, at: SocketAddr, timeout: Option<Duration>) {
+        match timeout {
+            Some(timeout) => self.elections.insert(at, timeout),
+            None => self.elections.remove(&at),
+        };
+    }
+
+    /// Returns the time by which etcd's election timeout exceeds the default. The user wants such a pause to have no consequence.
+    pub(super) fn grace(&self) -> Duration {
+        self.elections.values().max().copied().unwrap_or_default().saturating_sub(USUAL_ELECTION)
+    }
+
     /// Records that a check of the member begins.
     pub(super) fn begin_check(&mut self, at: SocketAddr, now: Instant) {
         self.checks.insert(at, now);
@@ -93,7 +111,7 @@ impl Leadership {
 
     /// Records an answer. Returns the ID of a successor if the member is the leader, and should be asked now to hand over.
     ///
-    /// `order` has all members, in the proxy's order of preference.
+    /// `order` has all members.
     pub(super) fn note(
         &mut self,
         at: SocketAddr,
@@ -122,7 +140,8 @@ impl Leadership {
         {
             return (leader == answer.id && now - decided < PERSISTENCE).then_some(successor);
         }
-        let is_stuck = |follower| self.checks.get(follower).is_some_and(|it| STUCK <= now - *it);
+        let stuck = STUCK + self.grace();
+        let is_stuck = |follower| self.checks.get(follower).is_some_and(|it| stuck <= now - *it);
         if !limps && !followers.iter().all(is_stuck) {
             return None;
         }
@@ -133,7 +152,7 @@ impl Leadership {
     /// Chooses the next leader and returns its ID, if there are at least two followers, and all answer promptly and follow `leader`.
     ///
     /// A follower whose checks lag behind those of the others is not chosen, because its own link may be the bad one. Of the rest, the
-    /// last is chosen. The member on this host is the first, and this host may be the one that loses packets.
+    /// one with the highest address is chosen. All proxies must agree, because a request for another successor aborts a transfer.
     fn successor(&self, leader: u64, followers: &[SocketAddr], now: Instant) -> Option<u64> {
         let is_fit = |member: &Member| {
             member.lateness.is_prompt()
@@ -147,7 +166,7 @@ impl Leadership {
         let newest = *followers.iter().filter_map(|at| self.passes.get(at)).max()?;
         let keeps_up =
             |at: &&SocketAddr| self.passes.get(at).is_some_and(|it| newest - *it < STUCK);
-        Some(self.members.get(followers.iter().rfind(keeps_up)?)?.last.id)
+        Some(self.members.get(followers.iter().filter(keeps_up).max()?)?.last.id)
     }
 }
 
@@ -166,11 +185,16 @@ mod tests {
     /// An upper-case letter is a late answer. A sign before a letter changes its meaning: with `!` the member reports no leader, with `*`
     /// it becomes the leader, and with `(` and `)` its check begins and passes.
     fn play(order: &str, rounds: &str) -> String {
+        play_with_election(USUAL_ELECTION, order, rounds)
+    }
+
+    fn play_with_election(timeout: Duration, order: &str, rounds: &str) -> String {
         let order: Vec<_> = order.bytes().map(address).collect();
         let (mut leadership, mut now) = (Leadership::default(), Instant::now());
         let (mut leader, mut successors) = (b'a', String::new());
         for at in &order {
             leadership.end_check(*at, true, now);
+            leadership.set_election(*at, Some(timeout));
         }
         let mut signs = rounds.bytes();
         while let Some(sign) = signs.next() {
@@ -209,6 +233,20 @@ mod tests {
     }
 
     #[test]
+    fn waits_longer_with_longer_election_timeout() {
+        let stall = |rounds| format!("(b(c{}bca", "bca ".repeat(rounds));
+        assert_eq!(play_with_election(Duration::from_secs(5), "bca", &stall(23)), "");
+        assert_eq!(play_with_election(Duration::from_secs(5), "bca", &stall(24)), "c");
+    }
+
+    #[test]
+    fn chooses_same_successor_on_all_hosts() {
+        for order in ["abc", "bca", "cab"] {
+            assert_eq!(play(order, "bcA bca bcA bca bcA"), "c", "{order}");
+        }
+    }
+
+    #[test]
     fn passes_over_follower_that_lags() {
         let two_seconds = "bca ".repeat(8);
         assert_eq!(play("bca", &format!("{two_seconds})bbcA bcA bcA")), "b");
@@ -218,9 +256,9 @@ mod tests {
     #[test]
     fn repeats_request_for_ten_seconds_and_then_pauses() {
         let requests = |rounds| play("cab", &format!("abcA bcA {}", "bcA ".repeat(rounds)));
-        assert_eq!(requests(40), "b".repeat(40));
-        assert_eq!(requests(80), "b".repeat(40));
-        assert_eq!(requests(81), "b".repeat(41));
+        assert_eq!(requests(40), "c".repeat(40));
+        assert_eq!(requests(80), "c".repeat(40));
+        assert_eq!(requests(81), "c".repeat(41));
     }
 
     #[test]

@@ -42,7 +42,11 @@ pub(super) const OUTDATED: Duration = INTERVAL.saturating_mul(LATE as u32);
 
 /// The backends, in the order of preference.
 #[derive(Debug, Default)]
-pub(crate) struct Routing(Vec<Backend>);
+pub(crate) struct Routing {
+    backends: Vec<Backend>,
+    /// The time that is added to each wait before a cut, for backends that are meant to ride out longer pauses.
+    grace: Duration,
+}
 
 #[derive(Debug)]
 struct Backend {
@@ -90,9 +94,10 @@ impl Backend {
         }
     }
 
-    fn is_behind(&self, other: &Self) -> bool {
+    /// Returns true if `other` has left this backend behind. That takes `grace` more checks than usual.
+    fn is_behind(&self, other: &Self, grace: u8) -> bool {
         let is_doubtful = self.awaited.contains(&other.address) || other.is_recovering();
-        let enough = if is_doubtful { SETTLED } else { BEHIND };
+        let enough = if is_doubtful { SETTLED } else { BEHIND }.saturating_add(grace);
         self.missed.get(&other.address).is_some_and(|it| enough <= *it)
     }
 
@@ -108,20 +113,32 @@ impl Backend {
 impl Routing {
     /// Replaces the list of backends. Those that stay keep their history.
     pub(crate) fn set(&mut self, addresses: &[SocketAddr]) {
-        let mut known: BTreeMap<_, _> = self.0.drain(..).map(|it| (it.address, it)).collect();
+        let mut known: BTreeMap<_, _> =
+            self.backends.drain(..).map(|it| (it.address, it)).collect();
         for address in addresses {
             let mut backend = known.remove(address).unwrap_or_else(|| Backend::new(*address));
             backend.missed.retain(|other, _| addresses.contains(other));
-            self.0.push(backend);
+            self.backends.push(backend);
         }
+    }
+
+    pub(super) fn set_grace(&mut self, grace: Duration) {
+        self.grace = grace;
+    }
+
+    /// Returns the number of checks that a backend passes during the grace.
+    fn grace_checks(&self) -> u8 {
+        self.grace.as_millis().div_ceil(INTERVAL.as_millis()).try_into().unwrap_or(u8::MAX)
     }
 
     /// Records a passed check, with the Raft term if the backend has reported one.
     pub(crate) fn pass(&mut self, at: SocketAddr, term: Option<u64>, now: Instant) {
-        let Some(own) = self.0.iter_mut().find(|it| it.address == at) else { return };
+        let behind = BEHIND.saturating_add(self.grace_checks());
+        let interruption = INTERRUPTION + self.grace;
+        let Some(own) = self.backends.iter_mut().find(|it| it.address == at) else { return };
         let was_interrupted = match std::mem::replace(&mut own.pace, Pace::Steady) {
-            Pace::Resumed(began) => INTERRUPTION <= INTERVAL + (now - began),
-            _ => own.last_pass.is_some_and(|it| INTERRUPTION <= now - it),
+            Pace::Resumed(began) => interruption <= INTERVAL + (now - began),
+            _ => own.last_pass.is_some_and(|it| interruption <= now - it),
         };
         let has_lost_leader = was_interrupted && own.term.is_some() && own.term < term;
         own.probation = own.probation.saturating_sub(1);
@@ -129,14 +146,16 @@ impl Routing {
         own.awaited.clear();
         (own.last_pass, own.term, own.has_failed) = (Some(now), term, false);
         own.has_lost_leader = has_lost_leader;
-        for other in self.0.iter_mut().filter(|it| it.address != at && it.pace != Pace::Resting) {
+        for other in
+            self.backends.iter_mut().filter(|it| it.address != at && it.pace != Pace::Resting)
+        {
             let missed = other.missed.entry(at).or_default();
             *missed = missed.saturating_add(1);
             // A backend that has missed the election too gets only one more interval.
             if has_lost_leader && other.term < term {
-                *missed = (BEHIND - 1).max(*missed);
+                *missed = (behind - 1).max(*missed);
             }
-            if BEHIND <= *missed {
+            if behind <= *missed {
                 (other.probation, other.last_behind) = (PROBATION, Some(now));
             }
         }
@@ -144,7 +163,7 @@ impl Routing {
 
     /// Records a failed check.
     pub(crate) fn fail(&mut self, at: SocketAddr) {
-        for backend in &mut self.0 {
+        for backend in &mut self.backends {
             backend.has_failed |= backend.address == at;
             backend.missed.remove(&at);
         }
@@ -161,12 +180,12 @@ impl Routing {
     ) -> Option<Instant> {
         let preferred = *self.order().first()?;
         let is_used = |it: &Backend| it.address == preferred || has_clients(it.address);
-        let own = self.0.iter().find(|it| it.address == at)?;
+        let own = self.backends.iter().find(|it| it.address == at)?;
         if is_used(own) || own.is_suspect() || 0 < own.probation {
             return None;
         }
         let mut until = own.last_pass? + IDLE_PAUSE;
-        for used in self.0.iter().filter(|it| is_used(it)) {
+        for used in self.backends.iter().filter(|it| is_used(it)) {
             until = until.min(used.last_pass.filter(|_| !used.has_failed)? + INTERVAL + PATIENCE);
         }
         Some(until)
@@ -174,28 +193,34 @@ impl Routing {
 
     /// Records that the checks of an unused backend are paused.
     pub(super) fn rest(&mut self, at: SocketAddr) {
-        self.0.iter_mut().filter(|it| it.address == at).for_each(|it| it.pace = Pace::Resting);
+        self.backends
+            .iter_mut()
+            .filter(|it| it.address == at)
+            .for_each(|it| it.pace = Pace::Resting);
     }
 
     /// Records that the checks of a backend resume.
     pub(super) fn resume(&mut self, at: SocketAddr, now: Instant) {
-        self.0.iter_mut().filter(|it| it.address == at).for_each(|it| it.pace = Pace::Resumed(now));
+        self.backends
+            .iter_mut()
+            .filter(|it| it.address == at)
+            .for_each(|it| it.pace = Pace::Resumed(now));
     }
 
     /// Returns true if a backend counts as passing by a result older than [`OUTDATED`], because its checks were paused.
     pub(super) fn has_outdated_result(&self, now: Instant) -> bool {
         let is_old = |it: &Backend| it.last_pass.is_some_and(|time| OUTDATED <= now - time);
-        self.0.iter().any(|it| it.pace != Pace::Steady && !it.is_suspect() && is_old(it))
+        self.backends.iter().any(|it| it.pace != Pace::Steady && !it.is_suspect() && is_old(it))
     }
 
     /// Forgets the checks that a backend has missed, because none of its own is overdue.
     pub(crate) fn excuse(&mut self, at: SocketAddr) {
-        self.0.iter_mut().filter(|it| it.address == at).for_each(|it| it.missed.clear());
+        self.backends.iter_mut().filter(|it| it.address == at).for_each(|it| it.missed.clear());
     }
 
     /// Makes `other` pass its checks for several seconds before it leaves `at` behind. This lasts until `at` passes a check.
     pub(crate) fn await_longer(&mut self, at: SocketAddr, other: SocketAddr) {
-        for backend in self.0.iter_mut().filter(|it| it.address == at) {
+        for backend in self.backends.iter_mut().filter(|it| it.address == at) {
             backend.awaited.insert(other);
         }
     }
@@ -205,26 +230,30 @@ impl Routing {
     /// The list has `at` itself after an election: etcd does not repeat a write that it has forwarded to the lost leader, so its client
     /// would wait 7 s for the failure.
     pub(crate) fn to_cut(&self, at: SocketAddr) -> Vec<SocketAddr> {
-        let Some(own) = self.0.iter().find(|it| it.address == at) else { return Vec::new() };
-        let is_due = |it: &&Backend| it.address == at && it.has_lost_leader || it.is_behind(own);
-        self.0.iter().filter(is_due).map(|it| it.address).collect()
+        let Some(own) = self.backends.iter().find(|it| it.address == at) else { return Vec::new() };
+        let is_due = |it: &&Backend| {
+            it.address == at && it.has_lost_leader || it.is_behind(own, self.grace_checks())
+        };
+        self.backends.iter().filter(is_due).map(|it| it.address).collect()
     }
 
     /// Lists all backends in the order in which a new connection tries them.
     pub(super) fn order(&self) -> Vec<SocketAddr> {
-        let mut all: Vec<_> = self.0.iter().collect();
+        let mut all: Vec<_> = self.backends.iter().collect();
         all.sort_by_key(|it| (it.is_suspect(), 0 < it.probation));
         all.into_iter().map(|it| it.address).collect()
     }
 
     /// Returns true if the backend has passed its last check, and keeps up with the others.
     pub(super) fn is_passing(&self, at: SocketAddr) -> bool {
-        self.0.iter().any(|it| it.address == at && it.last_pass.is_some() && !it.is_suspect())
+        self.backends
+            .iter()
+            .any(|it| it.address == at && it.last_pass.is_some() && !it.is_suspect())
     }
 
     /// Returns the time of the last check that any backend has passed.
     pub(super) fn last_pass(&self) -> Option<Instant> {
-        self.0.iter().filter_map(|it| it.last_pass).max()
+        self.backends.iter().filter_map(|it| it.last_pass).max()
     }
 }
 
@@ -244,7 +273,12 @@ mod tests {
     /// Plays rounds of checks of the backends a, b and c, one interval apart. A lower-case letter passes, an upper-case letter fails,
     /// and `+` begins a new term. Returns the first round in which each backend is cut, and the order at the end.
     fn play(rounds: &str) -> (String, String) {
+        play_with_grace(Duration::ZERO, rounds)
+    }
+
+    fn play_with_grace(grace: Duration, rounds: &str) -> (String, String) {
         let mut routing = Routing::default();
+        routing.set_grace(grace);
         routing.set(&['a', 'b', 'c'].map(address));
         let (mut now, mut term, mut cuts) = (Instant::now(), 1, BTreeMap::new());
         for (round, checks) in rounds.split(' ').enumerate() {
@@ -277,6 +311,15 @@ mod tests {
         check("bca bc bc bc bc", "", "bca");
         check("bca bc bc bc bc bc", "a5", "bca");
         check("bca Abc Abc Abc Abc Abc", "a5", "bca");
+    }
+
+    #[test]
+    fn rides_out_pause_within_grace() {
+        let cuts = |rounds: String| play_with_grace(Duration::from_secs(4), &rounds).0;
+        assert_eq!(cuts(format!("bca{} abc", " bc".repeat(20))), "");
+        assert_eq!(cuts(format!("bca{}", " bc".repeat(21))), "a21");
+        assert_eq!(cuts(format!("abc{} +abc", " -".repeat(10))), "", "a transfer ends a pause");
+        assert_eq!(cuts(format!("abc{} +bc bc", " -".repeat(20))), "a22 b21 c21");
     }
 
     #[test]
