@@ -75,12 +75,12 @@ impl Files {
     }
 
     /// Starts the service through `env` if SELinux is enforcing, so that it may open connections. The SELinux domains of keepalived and
-    /// of the installed agent forbid that.
+    /// of the installed agent forbid that. Its other commands need `env` too: with `NoNewPrivileges`, systemd may not run `ip`.
     pub(crate) fn connecting(&self, mut service: Service) -> Service {
         if self.enforces_selinux {
             let program = std::mem::replace(&mut service.program, ENV.to_owned());
             service.arguments.insert(0, program);
-            for command in &mut service.start_pre {
+            for command in service.start_pre.iter_mut().chain(&mut service.stop_post) {
                 command.insert(0, ENV.to_owned());
             }
         }
@@ -407,6 +407,7 @@ mod tests {
             let env = if is_enforcing { "\"/usr/bin/env\" " } else { "" };
             for line in [
                 format!("\nExecStartPre={env}\"{}\" \"await-address\" ", files.probe()),
+                format!("\nExecStopPost={env}\"/sbin/ip\" "),
                 format!("\nExecStart={env}\"/usr/sbin/keepalived\" \"--dont-fork\" "),
             ] {
                 assert!(found.contains(&line), "{line} is not in {found}");
