@@ -40,10 +40,13 @@ mod soak {
         assert_eq!(pids("other"), other);
         at.plan().run.never_prints(PENDING);
 
-        let balancer = pids("haproxy-prod keepalived-prod");
+        // An update of the provider replaces the program of the running etcd proxy.
+        lab.ssh(0, "cd /usr/local/lib/ha/etcd-proxy && cp ha-agent new && mv new ha-agent");
+        let kept = "haproxy-prod keepalived-prod kube-etcd-proxy-prod";
+        let before = pids(kept);
         lab.ssh(0, UPDATE_LIBC);
         assert_ne!(pids("other"), other, "needrestart did not run");
-        assert_eq!(pids("haproxy-prod keepalived-prod"), balancer);
+        assert_eq!(pids(kept), before);
         let mut plan = at.command(&["plan", "-detailed-exitcode"]);
         plan.env("HA_REQUIRE_HEALTHY", "1");
         at.output("plan", plan)

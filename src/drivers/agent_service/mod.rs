@@ -1,6 +1,7 @@
 //! The installation, check and removal of the services that run the agent between applies. [`AgentService`] declares them.
 
 mod inline;
+pub(super) mod needrestart;
 
 use formats::service::{AgentService, Definition, Service, Update, render_inline};
 use host::messages::FactsReply;
@@ -155,6 +156,7 @@ pub(super) async fn remove(
     settings: &str,
 ) -> Result<(), HostError> {
     remove_service(host, unit).await?;
+    host.remove(&needrestart::path(unit), false).await?;
     if let Some(state) = state {
         host.remove(state, true).await?;
     }

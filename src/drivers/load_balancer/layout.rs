@@ -14,11 +14,8 @@ use planner::name::{ClusterName, Name, TextError};
 use host::messages::Address;
 use host::{File, HostName};
 
-use crate::drivers::agent_service::Installation;
+use crate::drivers::agent_service::{Installation, needrestart};
 use crate::drivers::stamp;
-
-/// The directory from which needrestart reads additional settings.
-pub(super) const NEEDRESTART: &str = "/etc/needrestart/conf.d";
 
 /// The paths and placement of one load balancer host.
 #[derive(Clone, Debug)]
@@ -172,17 +169,15 @@ impl HostLayout {
         hook_unit(&self.name)
     }
 
-    /// Returns the file that keeps needrestart from restarting the load balancer. Hosts install updates at about the same time, so it
-    /// could restart all nodes at once.
+    /// Returns the file that keeps needrestart from restarting the load balancer.
     pub(super) fn needrestart(&self) -> File {
         let proxies = [Engine::Haproxy, Engine::Nginx].map(|it| self.units(it)).concat();
         let units = [proxies, vec![self.keepalived_unit(), self.hook_unit()]].concat();
         let content = format!(
-            "# Written by terraform-provider-ha. A plan reports when these services need a restart.\n\
-             $nrconf{{override_rc}}{{qr(^(?:{})$)}} = 0;\n",
-            units.join("|").replace('.', r"\.")
+            "# Written by terraform-provider-ha. A plan reports when these services need a restart.\n{}",
+            needrestart::exception(&units)
         );
-        let path = format!("{NEEDRESTART}/balancer-{}.conf", self.name);
+        let path = format!("{}/balancer-{}.conf", needrestart::DIRECTORY, self.name);
         File { path, content: content.into_bytes(), mode: 0o644, ..File::default() }
     }
 

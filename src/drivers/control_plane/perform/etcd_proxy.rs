@@ -167,6 +167,7 @@ impl ControlPlane<'_> {
         let done = self.fleet.some(keys, async |key, host| {
             let (layout, proxy) = (&layouts[&key], &observations[&key].proxy);
             let Some(wanted) = &proxy.wanted else { return remove(&host, layout).await };
+            agent_service::needrestart::exempt(&host, &layout.proxy_unit()).await?;
             wanted.installation.install(&host, proxy.answers).await?;
             await_verdict(&host, name, &wanted.settings).await
         });

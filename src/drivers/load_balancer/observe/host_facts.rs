@@ -7,7 +7,8 @@ use host::messages::{self, FactsReply, FactsRequest, file};
 use planner::load_balancer::{Desired, Engine, Install, Predecessor, Version, Versions};
 
 use super::proxy_status::answer;
-use crate::drivers::load_balancer::layout::{HostLayout, NEEDRESTART};
+use crate::drivers::agent_service::needrestart;
+use crate::drivers::load_balancer::layout::HostLayout;
 use crate::drivers::stamp_path;
 
 /// The directory of the proxy binaries.
@@ -45,7 +46,7 @@ pub(crate) fn request(layout: &HostLayout) -> FactsRequest {
     paths.extend(layout.unit_paths());
     paths.extend([files.vrrp(), stamp_path(&layout.keepalived_unit()), program(engine)]);
     paths.extend(layout.units(engine).iter().skip(1).map(|monitor| stamp_path(monitor)));
-    paths.extend([files.probe(), NEEDRESTART.to_owned(), layout.needrestart().path]);
+    paths.extend([files.probe(), needrestart::DIRECTORY.to_owned(), layout.needrestart().path]);
     paths.extend([KEEPALIVED].iter().chain(&MODULES).map(ToString::to_string));
     // A local host has no packages.
     let packages: &[&str] =

@@ -24,9 +24,10 @@ use sha256::Sha256;
 use self::applied::Applied;
 use self::host_facts::{HostFacts, State, request, versions};
 use self::proxy_status::answer;
-use super::layout::{HostLayout, NEEDRESTART, Wanted};
+use super::layout::{HostLayout, Wanted};
 use super::perform::peers;
 use super::run_config::RunConfig;
+use crate::drivers::agent_service::needrestart;
 use crate::drivers::{
     Marker, Recorded, Running as Service, SeenHost, agent_service, record_name, stamp_path,
 };
@@ -214,7 +215,7 @@ pub(super) async fn observe(
         return Err(incomplete(format!("{path}: {}", it.error)));
     }
     let host_facts = HostFacts { layout, facts: &facts, files: all };
-    wanted.needrestart = host_facts.has(NEEDRESTART).then(|| layout.needrestart());
+    wanted.needrestart = host_facts.has(needrestart::DIRECTORY).then(|| layout.needrestart());
     let (mut proxy, status) = match host_facts.unit(&layout.proxy_unit()) {
         State::Alive => ask(host, layout, &wanted).await,
         State::Down => (Process::Stopped, None),

@@ -95,6 +95,7 @@ impl ApiProxy {
         let works = wanted.state.runs
             && !restarts
             && (wanted.has_unit || try_handshake(host, wanted).await.is_ok());
+        agent_service::needrestart::exempt(host, UNIT).await?;
         wanted.installation.install(host, works).await?;
         if works {
             return Ok(());
