@@ -1,8 +1,12 @@
 //! `terraform-provider-ha kubeconfig`: an administrator's kubeconfig, and the credential plugin that its form without a key calls.
-#![expect(clippy::disallowed_methods, reason = "reads the environment, and renews by the clock")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "reads the environment, and renews by the clock under a lock"
+)]
 
+use std::fs::{File, TryLockError};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
@@ -12,6 +16,7 @@ use tfplugin::model::{configured, format_duration, parse_duration};
 use tfplugin::schema::Check;
 use tfplugin::value::{Datum, Value};
 use time::OffsetDateTime;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::knowledge::Knowledge;
@@ -21,13 +26,19 @@ use crate::attributes::kubeconfig::{
 };
 use crate::attributes::timestamp::timestamp;
 use crate::drivers::control_plane::ADMINISTRATORS;
-use crate::drivers::local_file::replace_file;
+use crate::drivers::local_file::{create_file, replace_file};
 use crate::provider::inventory::{self, Known, explained};
 use crate::validation::client_certificate;
 
 const EXEC_API: &str = "client.authentication.k8s.io/v1";
 /// The time limit for the hosts to sign.
 const LIMIT: Duration = Duration::from_mins(1);
+
+/// The seconds by which kubectl gives up a certificate early, so that it does not expire during a request or by the server's clock.
+const MARGIN: i64 = 60;
+
+/// The pause between two attempts to take the lock for a renewal.
+const LOCK_PAUSE: Duration = Duration::from_millis(50);
 
 /// The command line.
 #[derive(Debug, clap::Args)]
@@ -92,7 +103,7 @@ pub(super) async fn run(arguments: &Arguments) -> io::Result<String> {
     let subject = ClientSubject { user: &user, group: ADMINISTRATORS, ttl };
     let name = arguments.cluster.name();
     if let Some(id) = &arguments.credential {
-        return answer_kubectl(&knowledge, name, id, subject).await;
+        return answer_kubectl(&knowledge.without_questions(), name, id, subject).await;
     }
     let known = control_plane(&knowledge, name).await?;
     let credentials = sign(&knowledge, &known, subject).await?;
@@ -169,13 +180,14 @@ fn plugin(known: &Known, subject: ClientSubject<'_>) -> io::Result<String> {
         "command": std::env::current_exe()?.to_string_lossy(),
         "args": arguments,
         "env": [{"name": "HA_LOG_DIRECTORY", "value": state.to_string_lossy()}],
-        "interactiveMode": "IfAvailable",
+        "interactiveMode": "Never",
         "installHint": "The provider has moved. Run `terraform-provider-ha kubeconfig --exec` again.",
     });
     Ok(format!("exec: {exec}"))
 }
 
 /// Returns an `ExecCredential`. A certificate is renewed when a third of its lifetime is left. If that fails, it is used to its end.
+/// Of the processes that need a renewal at the same time, one performs it.
 async fn answer_kubectl(
     knowledge: &Knowledge,
     name: Option<&str>,
@@ -187,9 +199,24 @@ async fn answer_kubectl(
         .credentials_path(&Known { id: inventory::plain_id(id), ..Known::default() });
     let now = OffsetDateTime::from(SystemTime::now()).unix_timestamp();
     let reserve = i64::try_from(subject.ttl.as_secs() / 3).unwrap_or_default();
-    let cached =
-        inventory::read(&path).filter(|it: &Cached| it.user == subject.user && now < it.expires);
-    if let Some(cached) = cached.as_ref().filter(|it| now + reserve < it.expires) {
+    let read =
+        || inventory::read(&path).filter(|it: &Cached| it.user == subject.user && now < it.end());
+    let is_fresh = |it: &&Cached| now + reserve < it.expires;
+    if let Some(cached) = read().as_ref().filter(is_fresh) {
+        return cached.answer();
+    }
+    let lock = RenewalLock::take(&path);
+    if let RenewalLock::Busy(file) = &lock {
+        if read().is_none() {
+            await_release(file).await;
+        }
+        // If the other process has failed, this one finds out the reason itself.
+        if let Some(cached) = read() {
+            return cached.answer();
+        }
+    }
+    let cached = read();
+    if let Some(cached) = cached.as_ref().filter(is_fresh) {
         return cached.answer();
     }
     let renewal = async {
@@ -212,6 +239,48 @@ async fn answer_kubectl(
     }
 }
 
+/// The result of one attempt to lock the renewal of a cached certificate.
+enum RenewalLock {
+    /// This process holds the lock until it drops the file.
+    Held { _file: File },
+    /// Another process is renewing.
+    Busy(File),
+    /// The file system offers no lock. The renewal works without one.
+    Unavailable,
+}
+
+impl RenewalLock {
+    fn take(cache: &Path) -> Self {
+        let Ok(file) = open_lock_file(cache) else { return Self::Unavailable };
+        match file.try_lock() {
+            Ok(()) => Self::Held { _file: file },
+            Err(TryLockError::WouldBlock) => Self::Busy(file),
+            Err(TryLockError::Error(_)) => Self::Unavailable,
+        }
+    }
+}
+
+/// Opens the lock file next to a cache, and creates it and its directory if necessary.
+fn open_lock_file(cache: &Path) -> io::Result<File> {
+    let path = cache.with_extension("lock");
+    match create_file(&path, b"") {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+        _ => File::options().write(true).open(&path),
+    }
+}
+
+/// Waits until the holder of the lock has finished, but no longer than its renewal should take.
+async fn await_release(file: &File) {
+    let released = async {
+        while matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
+            sleep(LOCK_PAUSE).await;
+        }
+    };
+    // Neither a timeout nor a shared lock that stays until the exit keeps this process from working.
+    let _ = timeout(LIMIT, released).await;
+    let _ = file.unlock();
+}
+
 impl Cached {
     fn new(user: &str, credentials: &Credentials) -> Self {
         Self {
@@ -222,9 +291,13 @@ impl Cached {
         }
     }
 
+    /// Returns the time until which kubectl may use the certificate, in Unix seconds.
+    fn end(&self) -> i64 {
+        self.expires - MARGIN
+    }
+
     fn answer(&self) -> io::Result<String> {
-        let expires =
-            OffsetDateTime::from_unix_timestamp(self.expires).map_err(io::Error::other)?;
+        let expires = OffsetDateTime::from_unix_timestamp(self.end()).map_err(io::Error::other)?;
         let status = json!({
             "clientCertificateData": self.certificate,
             "clientKeyData": self.key,

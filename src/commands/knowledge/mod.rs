@@ -31,6 +31,8 @@ pub(super) struct Knowledge {
     pub(super) inventory: Inventory,
     /// One client for each set of login settings, so that a dead host is waited for only once.
     clients: RefCell<BTreeMap<String, Arc<Client>>>,
+    /// True if the user may be asked about an unknown host key. Otherwise such a host counts as unreachable.
+    may_ask: bool,
 }
 
 /// The result of `connect`.
@@ -42,7 +44,12 @@ pub(super) struct Learned {
 
 impl Knowledge {
     pub(super) fn of_user() -> io::Result<Self> {
-        Ok(Self { inventory: Inventory::of_user()?, clients: RefCell::default() })
+        Ok(Self { inventory: Inventory::of_user()?, clients: RefCell::default(), may_ask: true })
+    }
+
+    /// Rules out questions, for a command whose output the user may not see.
+    pub(super) fn without_questions(self) -> Self {
+        Self { may_ask: false, ..self }
     }
 
     /// Returns the client for the login settings of an entry.
@@ -119,6 +126,8 @@ impl Knowledge {
     pub(super) fn forget(&self, known: &Known) {
         self.inventory.forget(&known.resource, &known.id);
         // A certificate that stays expires within a day.
-        let _ = remove_file(&self.inventory.credentials_path(known));
+        let cache = self.inventory.credentials_path(known);
+        let _ = remove_file(&cache.with_extension("lock"));
+        let _ = remove_file(&cache);
     }
 }

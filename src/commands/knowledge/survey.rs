@@ -199,6 +199,7 @@ impl<'a> Survey<'a> {
         let answers = join_all(hosts.iter().map(|it| ask(self.knowledge, it, None))).await;
         for (host, mut answer) in hosts.iter().zip(answers) {
             if let Err(Failure { unknown_key: Some(key), .. }) = &answer
+                && self.knowledge.may_ask
                 && trusts(host, key).await
             {
                 answer = ask(self.knowledge, host, Some(&key.text)).await;
