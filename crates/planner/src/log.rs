@@ -15,8 +15,15 @@ const SYSTEMD_EXITS: [&str; 3] =
     ["Main process exited", "Control process exited", "Failed with result"];
 
 /// Lines of systemd that explain an exit better than anything the program printed.
-const SYSTEMD_CAUSES: [&str; 4] =
-    ["Failed to execute", "Failed to locate executable", "Failed at step", "OOM killer"];
+const SYSTEMD_CAUSES: [&str; 7] = [
+    "Failed to execute",
+    "Failed to locate executable",
+    "Unable to locate executable",
+    "Failed to set up mount namespacing",
+    "Failed to set up special execution directory",
+    "Failed at step",
+    "OOM killer",
+];
 
 /// Prefixes of fatal messages of Go, Kubernetes, HAProxy, Nginx and containerd.
 const FATAL: [&str; 7] = [
@@ -301,5 +308,16 @@ mod tests {
         let log = r#"E0104 18:01:02.268897   14688 cacher.go:482] cacher (secrets): unexpected ListAndWatch error: failed to list *core.Secret: unable to transform key "/registry/secrets/shop/db": no matching key was found for the provided Secretbox transformer; reinitializing...
 E0104 18:01:03.132109   14688 transformer.go:164] "failed to decrypt data" err="no matching key was found for the provided Secretbox transformer""#;
         assert_eq!(decisive_line(log).unwrap(), "cannot decrypt the Secret shop/db");
+    }
+
+    #[test]
+    fn names_missing_path_instead_of_first_command() {
+        let cause = "Failed to set up mount namespacing: /run/systemd/unit-root/var/lib/etcd/prod: No such file or directory";
+        let log = format!(
+            "etcd-prod.service: {cause}\n\
+             etcd-prod.service: Failed at step NAMESPACE spawning /bin/rm: No such file or directory\n\
+             etcd-prod.service: Control process exited, code=exited, status=226/NAMESPACE\n"
+        );
+        assert_eq!(decisive_line(&log).unwrap(), cause);
     }
 }

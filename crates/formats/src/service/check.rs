@@ -42,6 +42,7 @@ pub(super) fn check(service: &Service) -> Result<(), DefinitionError> {
     all("capabilities", it.capabilities.iter().flatten(), |it| capability(it))?;
     all("state_directories", &it.state_directories, |it| file_name(it))?;
     all("runtime_directories", &it.runtime_directories, |it| file_name(it))?;
+    all("log_directories", &it.log_directories, |it| file_name(it))?;
     all("start_pre", &it.start_pre, |it| command(it))?;
     all("stop_post", &it.stop_post, |it| command(it))
 }

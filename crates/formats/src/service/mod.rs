@@ -84,6 +84,8 @@ pub struct Service {
     pub state_directories: Vec<String>,
     /// Directories below `/run` that are created for the service and removed when it stops.
     pub runtime_directories: Vec<String>,
+    /// Directories below `/var/log` that systemd creates at each start. They are part of no stamp.
+    pub log_directories: Vec<String>,
     /// Commands that run in order before each start. If one fails, the service is not started.
     pub start_pre: Vec<Vec<String>>,
     /// Commands that run after each exit of the service.
@@ -169,6 +171,7 @@ impl Service {
             capabilities: None,
             state_directories: Vec::new(),
             runtime_directories: Vec::new(),
+            log_directories: Vec::new(),
             start_pre: Vec::new(),
             stop_post: Vec::new(),
         }

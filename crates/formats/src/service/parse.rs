@@ -109,6 +109,7 @@ fn set(service: &mut Service, key: &str, value: &str) -> Option<()> {
         "OOMScoreAdjust" => it.is_killed_last = true,
         "StateDirectory" => it.state_directories = list(value),
         "RuntimeDirectory" => it.runtime_directories = list(value),
+        "LogsDirectory" => it.log_directories = list(value),
         "ReadWritePaths" => it.writable.push(words(value)?.pop()?),
         "CapabilityBoundingSet" => it.capabilities = Some(list(value)),
         // These settings are constant, or derived from another setting.
@@ -118,6 +119,7 @@ fn set(service: &mut Service, key: &str, value: &str) -> Option<()> {
         | "LimitCORE"
         | "KillMode"
         | "StateDirectoryMode"
+        | "LogsDirectoryMode"
         | "AmbientCapabilities"
         | "WantedBy" => {}
         _ => {

@@ -126,6 +126,10 @@ pub(super) fn text(
         unit.set("StateDirectoryMode", "0700");
     }
     unit.list("RuntimeDirectory", &it.runtime_directories);
+    if !it.log_directories.is_empty() && !is_released {
+        unit.list("LogsDirectory", &it.log_directories);
+        unit.set("LogsDirectoryMode", "0700");
+    }
     for (name, value) in it.hardening.iter().map(|it| it.setting()) {
         unit.set(name, value);
     }

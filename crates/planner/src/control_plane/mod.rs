@@ -93,6 +93,7 @@ pub use self::desired::value_types::{
 pub use self::desired::version::{MINORS, Minor, Version, VersionError};
 pub use self::desired::{Admission, Audit, Desired, Encryption, Etcd, Extras, Spec, TlsVersion};
 pub use self::files::admission::{ALWAYS_ADMIT, POD_SECURITY, PodSecurity};
+pub use self::files::audit::released_audit_policy;
 pub use self::files::authentication::{
     ClaimRule, Jwt, Mapping, Rule, is_read_in_part, issuer_section, read_at_start,
     without_component_rule,

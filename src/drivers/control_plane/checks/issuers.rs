@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use host::{File, HostError};
-use planner::control_plane::{Component, Jwt, Keyring, issuer_section, without_component_rule};
+use planner::control_plane::{
+    Component, Jwt, Keyring, issuer_section, released_audit_policy, without_component_rule,
+};
 use tokio::time::timeout;
 
 use crate::drivers::control_plane::ControlPlane;
@@ -69,14 +71,16 @@ impl HostReply<'_> {
         Ok(wanted.files.iter().all(|it| {
             let found = self.content(&it.path).unwrap_or_default();
             issuer_section(&it.path, found) == issuer_section(&it.path, &it.content)
-                || self.lacks_component_rule(it)
+                || self.has_earlier_edition(it)
         }))
     }
 
-    /// Returns true if the host has this file as an earlier provider version wrote it, which let tokens claim the names of components.
-    pub(crate) fn lacks_component_rule(&self, wanted: &File) -> bool {
-        let earlier = without_component_rule(&wanted.path, &wanted.content);
-        earlier.is_some_and(|it| self.content(&wanted.path) == Some(&it[..]))
+    /// Returns true if the host has this file as an earlier provider version wrote it. Such a file is corrected without a restart.
+    pub(crate) fn has_earlier_edition(&self, wanted: &File) -> bool {
+        let File { path, content, .. } = wanted;
+        let authentication = without_component_rule(path, content);
+        let earlier = authentication.as_deref().or(released_audit_policy(path, content));
+        earlier.is_some() && self.content(path) == earlier
     }
 }
 

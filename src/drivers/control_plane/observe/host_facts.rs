@@ -7,8 +7,8 @@ use formats::service;
 use host::messages::{self, FactsReply, file};
 use host::{File, HostError};
 use planner::control_plane::{
-    CaKind, Component, EncryptionFile, Keyring, Part, Route, Settings, Version, has_version,
-    is_secret_file, settings,
+    CaKind, Component, Desired, EncryptionFile, Keyring, Part, Route, Settings, Version,
+    has_version, is_secret_file, settings,
 };
 use planner::health::{Activity, Service};
 use planner::host::{Certificates, Unit};
@@ -151,6 +151,16 @@ impl HostReply<'_> {
         self.layout.wanted(&self.run_config.desired, component, version, keyring)
     }
 
+    /// Returns the text of a component's unit, as this provider version writes it.
+    fn unit_for(
+        &self,
+        desired: &Desired,
+        component: Component,
+        keyring: &Keyring,
+    ) -> Result<Vec<u8>, HostError> {
+        Ok(self.layout.wanted(desired, component, desired.version, keyring)?.unit.content)
+    }
+
     /// Returns the route to etcd that the API server takes at its next start.
     pub(crate) fn route_in_unit(&self) -> Route {
         Route::in_unit(self.text(&self.layout.unit_path(Component::ApiServer)))
@@ -170,7 +180,7 @@ impl HostReply<'_> {
             let has_secret = |found: &[u8]| has_version(&it.content, found);
             self.digest(&it.path) == Some(&Sha256::digest(&it.content)[..])
                 || is_secret_file(&it.path) && self.content(&it.path).is_some_and(has_secret)
-                || self.lacks_component_rule(it)
+                || self.has_earlier_edition(it)
         };
         let matches = wanted.files.iter().filter(is_there);
         // These files match the desired ones, so use the desired content instead of reading them from the host.
@@ -227,11 +237,8 @@ impl HostReply<'_> {
         });
         let has_legacy_files = on_disk.is_some_and(|it| it.is_spec(desired.version))
             && (lacks_proxy
-                || definition.is_some_and(|it| {
-                    service::render(&it) != text
-                        || !(it.avoids_inherited_proxy || placement.is_local)
-                })
-                || wanted.files.iter().any(|it| self.lacks_component_rule(it)));
+                || text.as_bytes() != self.unit_for(desired, component, keyring)?
+                || wanted.files.iter().any(|it| self.has_earlier_edition(it)));
         // Mark the files as outdated, so that they are rewritten. That causes no restart.
         let on_disk =
             on_disk.map(|it| Settings { is_current: it.is_current && !has_legacy_files, ..it });

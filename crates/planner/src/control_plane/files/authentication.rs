@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use time::OffsetDateTime;
 
+use super::audit::{is_policy_file, released_audit_policy};
 use super::authorization::ADMINISTRATORS;
 use super::certificates::KUBELET_CLIENT;
 use super::secret_file::{self, is_secret_file};
@@ -137,7 +138,8 @@ anonymous:
 }
 
 /// Returns the part of a file that takes effect only at a start. API servers reload serving certificates and the issuers, which come
-/// last in the authentication configuration. For an unedited credentials file, the version stands for the content.
+/// last in the authentication configuration. For an unedited credentials file, the version stands for the content. The
+/// released audit policy stands for the built-in one, whose corrections wait for the next restart.
 pub fn read_at_start<'a>(path: &str, content: &'a [u8]) -> &'a [u8] {
     const ISSUERS: &[u8] = b"\njwt:\n";
     if crate::control_plane::desired::serving_certificates::is_serving_file(path) {
@@ -147,7 +149,7 @@ pub fn read_at_start<'a>(path: &str, content: &'a [u8]) -> &'a [u8] {
         return secret_file::version(content).unwrap_or(content);
     }
     if !has_issuers(path) {
-        return content;
+        return released_audit_policy(path, content).unwrap_or(content);
     }
     let end = content.windows(ISSUERS.len()).position(|it| it == ISSUERS);
     end.map_or(content, |it| &content[..=it])
@@ -159,7 +161,7 @@ fn has_issuers(path: &str) -> bool {
 
 /// Returns true if only part of this file determines the need for a restart, so that its digest does not identify the running settings.
 pub fn is_read_in_part(path: &str) -> bool {
-    is_secret_file(path) || has_issuers(path)
+    is_secret_file(path) || has_issuers(path) || is_policy_file(path)
 }
 
 /// Returns the section of a file that lists the issuers. It is empty for files other than the authentication configuration.

@@ -1,6 +1,7 @@
 //! The configuration files of the components, other than certificates.
 
 pub(super) mod admission;
+pub(super) mod audit;
 pub(super) mod authentication;
 pub(super) mod authorization;
 pub(super) mod certificates;
@@ -115,8 +116,8 @@ pub fn files(
         found.push(secret(&Admission::kubeconfig_file(), it.print()));
     }
     if let Some(audit) = &desired.audit {
-        let policy = audit.policy.as_ref().map_or(AUDIT_POLICY, |it| it.as_str());
-        found.push(file(at.config("audit-policy.yaml"), policy.to_owned()));
+        let policy = audit.policy.as_ref().map_or(audit::POLICY, |it| it.as_str());
+        found.push(file(at.config(audit::FILE), policy.to_owned()));
         let webhook = audit.webhook.iter();
         found.extend(webhook.map(|it| secret(&Audit::webhook_file(), it.print())));
     }
@@ -130,21 +131,6 @@ pub fn files(
     }
     found
 }
-
-/// The built-in policy. It logs only metadata, because a request body may contain a Secret.
-const AUDIT_POLICY: &str = "\
-apiVersion: audit.k8s.io/v1
-kind: Policy
-omitStages:
-- RequestReceived
-rules:
-- level: None
-  nonResourceURLs:
-  - /healthz
-  - /livez
-  - /readyz
-- level: Metadata
-";
 
 /// Renders the kubeconfig of a controller. It points to the API server on the same node, never to a load balancer. It refers to
 /// certificates by path, so that renewed certificates are reloaded.
@@ -223,7 +209,7 @@ anonymous:
   - path: /readyz
 ";
         assert_eq!(found[0].content, authentication);
-        assert_eq!(found[2].content, AUDIT_POLICY);
+        assert_eq!(found[2].content, audit::POLICY);
         let encryption = "\
 apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration
@@ -259,8 +245,11 @@ resources:
             released!("audit-policy.yaml"),
         ];
         let found = rendered(Component::ApiServer, |_| ());
-        let found: Vec<_> = found.iter().take(3).map(|it| it.content.as_str()).collect();
-        assert_eq!(found, expected);
+        let stamped = |it: &ConfigFile| {
+            let part = authentication::read_at_start(&it.path, it.content.as_bytes());
+            String::from_utf8(part.to_vec()).unwrap()
+        };
+        assert_eq!(found.iter().take(3).map(stamped).collect::<Vec<_>>(), expected);
     }
 
     #[test]

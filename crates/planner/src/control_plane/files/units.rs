@@ -68,6 +68,8 @@ pub fn service(
     it.avoids_inherited_proxy = true;
     if component == Component::ApiServer {
         it.writable = vec![at.log().to_string()];
+        // A clean-up or a tmpfs may have emptied `/var/log`.
+        it.log_directories = vec![format!("kubernetes-{}", desired.name)];
         if desired.port < 1024 {
             it.capabilities = Some(vec!["CAP_NET_BIND_SERVICE".to_owned()]);
         }
@@ -172,6 +174,7 @@ WantedBy=multi-user.target
             "User=kube-apiserver",
             "TimeoutStopSec=105s",
             "ReadWritePaths=\"/var/log/kubernetes-prod\"",
+            "LogsDirectory=kubernetes-prod",
             "AmbientCapabilities=CAP_NET_BIND_SERVICE",
         ] {
             assert!(found.lines().any(|it| it == line), "{line} is not in {found}");

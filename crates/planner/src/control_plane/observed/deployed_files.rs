@@ -29,8 +29,9 @@ pub fn settings(
     let found = parse(&at.service(component), unit, environment).ok()?;
     let version = at.version(component, &found.program)?;
     let mut wanted = service(desired, component, placement, version, at);
-    // Units of earlier provider versions lack this setting, which needs no restart.
+    // Units of earlier provider versions lack these settings, which need no restart.
     wanted.avoids_inherited_proxy = found.avoids_inherited_proxy;
+    wanted.log_directories.clone_from(&found.log_directories);
     let is_unit = *found == wanted;
     let has_key = keyring.first.is_some() || !desired.needs_key(component);
     let is_file =
