@@ -22,8 +22,7 @@ pub(crate) const ALL: [usize; 5] = [0, 1, 2, 3, 4];
 /// Returns the example in `dir` on these hosts, with the variables that all examples need.
 pub(crate) fn example<'a>(on: &'a Cluster, dir: &'a str, hosts: &[(&str, usize)]) -> Published<'a> {
     let cluster = &on;
-    let provider = env!("CARGO_BIN_EXE_terraform-provider-ha");
-    cluster.at.overrides(std::path::Path::new(provider).parent().unwrap());
+    cluster.at.overrides(&harness::paths::built());
     let mut it = Published::new(&cluster.at, dir, &cluster.artifacts());
     let hosts: BTreeMap<_, _> = hosts.iter().map(|it| (it.0, on.lab.address(it.1))).collect();
     it.variables.insert("hosts", json!(hosts).to_string());

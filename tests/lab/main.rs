@@ -13,6 +13,7 @@
 )]
 
 mod agents;
+mod chapters;
 mod overrides;
 mod running_apply;
 

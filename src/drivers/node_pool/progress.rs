@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use formats::node::APPROVER_LEASE;
+use planner::log::decisive_line;
 use planner::name::Name;
 use planner::node_pool::node::Drainer;
 use planner::node_pool::postponement::{Postponed, Refused, describe, refusal_in_log};
@@ -12,8 +13,10 @@ use planner::node_pool::{Action, Cordon, Files, Health, Observed};
 use tokio::time::Instant;
 
 use super::backlog::{Skipped, StaleReport};
+use super::observe::leftovers::overriding_drop_in;
 use super::perform::drain::verified_cordon;
-use super::{KUBELET, Pool, blames_runtime};
+use super::{KUBELET, Pool, RUNTIME, blames_runtime};
+use crate::drivers::health::Services;
 use crate::engine::FleetKey;
 
 /// Maximum time for a kubelet to become ready, including the time to pull the images of a network add-on.
@@ -120,7 +123,26 @@ impl Pool<'_> {
         if is_runtime_down || blames_runtime(&trouble) || blames_runtime(&log) {
             log = format!("{log}\n{}", self.runtime_errors(&key).await);
         }
-        Some(Health::Failed(format!("{trouble}. {log}")))
+        let causes = self.causes_of_failure(&key).await;
+        Some(Health::Failed(format!("{trouble}. {causes}{log}")))
+    }
+
+    /// Returns sentences with the reason for the kubelet's last exit, which the end of its log may not show, and with the drop-ins that
+    /// replace a command of the pool.
+    async fn causes_of_failure(&mut self, key: &FleetKey) -> String {
+        let found = self.fleet.one(key, async |_, host| {
+            let mut sentences = Vec::new();
+            let log = Services::log(&host, KUBELET).await;
+            if planner::log::Run::last(&log).has_exited() {
+                sentences.extend(decisive_line(&log).map(|it| format!("It exits with: {it}.\n")));
+            }
+            for unit in [KUBELET, RUNTIME] {
+                let path = overriding_drop_in(&host, unit).await?;
+                sentences.extend(path.map(|it| format!("{it} replaces the command of {unit}.\n")));
+            }
+            Ok(sentences.concat())
+        });
+        found.await.ok().flatten().unwrap_or_default()
     }
 
     /// Returns the time for which the run waits for a kubelet whose writes are refused.

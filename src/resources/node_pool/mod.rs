@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(test)]
 pub(crate) use self::lifecycle::postponement;
+#[cfg(test)]
+pub(crate) use self::model::runtime::ignored_key_warning;
 pub(crate) use self::model::{DrainModel, NodeHostModel};
 #[cfg(test)]
 pub(crate) use self::plan::other_pools::tests::sample as other_pool_error;

@@ -40,6 +40,7 @@ pub(super) async fn all() -> Vec<String> {
         json!({ "container_runtime": { "runc_version": "1.4.3", "proxy": { "url": "http://me:secret@10.0.0.5:3128", "no_proxy": ["a,b"] } } }),
         json!({ "container_runtime": { "registries": { "_default": {}, "https://docker.io": {}, "quay.io": { "mirrors": ["mirror", "http://10.0.0.5"], "username": "pull" } } } }),
         json!({ "container_runtime": { "config": "[plugins.cri.registry.mirrors.hub]" } }),
+        json!({ "container_runtime": { "config": "root = '/data/containerd'" } }),
         json!({ "kubelet": { "system_reserved": { "cpu": "-1", "memory": "2GiB", "disk": "1Gi" } } }),
     ] {
         let config = edited(
@@ -60,6 +61,7 @@ pub(super) async fn all() -> Vec<String> {
     let at = Path::root("kubelet").attribute("config").attribute("kubeReserved").key("cpu");
     found.push(refused(wrong_type.title(), Some(at), &wrong_type));
 
+    found.push(crate::resources::node_pool::ignored_key_warning("root"));
     found.extend(failed_applies());
     found.push(crate::resources::node_pool::other_pool_error());
     let unhealthy = Stopped::Refused(Unhealthy(s("no API server answers")).into());
@@ -120,6 +122,8 @@ fn failed_applies() -> Vec<Diagnostic> {
         Obstacle::NoSystemd,
         Obstacle::OtherKubelet,
         Obstacle::OtherRuntime,
+        Obstacle::DropIn(s("/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf")),
+        Obstacle::Port(10250),
         Obstacle::Swap,
         Obstacle::CgroupV1,
         Obstacle::KernelModules(MissingModules::new([false, true, true], Family::RedHat)),

@@ -9,12 +9,11 @@ mod rotations;
 mod scene;
 
 use std::env;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Instant;
 
 use harness::lived_in::webhooks::State;
 
 use self::scene::Scene;
+use crate::chapters::passes;
 
 /// The title of the warning about refused Secrets.
 pub(crate) const NOT_ENCRYPTED_TITLE: &str = "Some Secrets are not encrypted again yet";
@@ -85,13 +84,4 @@ fn selected() -> Vec<&'static Chapter> {
         })
     };
     names.split(',').map(find).collect()
-}
-
-/// Runs a part of the test, and prints its result and its duration. Returns false if it has panicked.
-fn passes(part: &str, run: impl FnOnce()) -> bool {
-    let began = Instant::now();
-    let has_passed = catch_unwind(AssertUnwindSafe(run)).is_ok();
-    let result = if has_passed { "passed" } else { "FAILED" };
-    eprintln!("{part} {result} in {:.0?}", began.elapsed());
-    has_passed
 }

@@ -43,7 +43,8 @@ fn runs_cluster_example() {
     lose_shim(&env, 1, "shim-of-docker");
     env.example().run_on_state("destroy", &["-auto-approve"]).succeeds();
     is_clean(&env, 0);
-    // Docker's shim must survive the destroy. On such a host, the shims of pods may remain too.
+    // containerd and Docker's shim must survive the destroy. On such a host, the shims of pods may remain too.
+    lab.ssh(1, "systemctl is-active containerd && systemctl stop containerd");
     lab.ssh(1, "pkill -x shim-of-docker && (pkill -KILL -x containerd-shim || true)");
     is_clean(&env, 1);
 }

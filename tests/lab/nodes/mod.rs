@@ -10,6 +10,7 @@ mod released;
 mod renames;
 mod runtime;
 mod speed;
+mod used_hosts;
 mod virtual_machine;
 pub(crate) mod webhook;
 

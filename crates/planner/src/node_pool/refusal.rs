@@ -99,14 +99,14 @@ impl Refusal {
 }
 
 /// A condition that prevents a kubelet from running on a host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// The host does not run systemd, which the pool's units need.
     #[error("the host does not run systemd")]
     NoSystemd,
     /// The host has a kubelet from another pool or cluster.
     #[error(
-        "the host already has a kubelet.service. Remove the host from its current pool or cluster first. If it joined with kubeadm, run `kubeadm reset` and uninstall the kubelet package"
+        "the host already has a kubelet.service. Remove the host from its current pool or cluster first. If it joined with kubeadm, run `kubeadm reset` and uninstall the packages kubelet and kubeadm"
     )]
     OtherKubelet,
     /// The host has a containerd unit that the pool would overwrite.
@@ -114,6 +114,16 @@ pub enum Obstacle {
         "the host already has /etc/systemd/system/containerd.service, which the pool would overwrite. Remove that file"
     )]
     OtherRuntime,
+    /// A drop-in file at this path would make the pool's unit start another command.
+    #[error(
+        "{0} replaces the command of kubelet.service. Remove that file, or the package that it belongs to, such as kubeadm"
+    )]
+    DropIn(String),
+    /// Another program listens on this port of a new node.
+    #[error(
+        "its port {0} is already in use. Run `ss -ltnp sport = :{0}` there to find the program, and uninstall or disable it"
+    )]
+    Port(u16),
     /// Swap is enabled, so the kubelet would refuse to start.
     #[error(
         "swap is enabled. Run `swapoff -a` and remove the swap entry from /etc/fstab, or set `kubelet.config.failSwapOn = false`"

@@ -8,7 +8,7 @@ use host::messages::file::Kind;
 use planner::host::Firewall;
 use planner::name::Name;
 use planner::node_pool::HostSettings;
-use planner::node_pool::firewall::{KUBELET_PORT, commands};
+use planner::node_pool::firewall::commands;
 
 use crate::drivers::node_pool::{KUBELET, RunConfig};
 use crate::drivers::stamp_path;
@@ -46,8 +46,7 @@ pub async fn check(
     if new.is_empty() {
         return Problems::default();
     }
-    let port = config.settings.kubelet.get("port").and_then(serde_json::Value::as_u64);
-    let port = port.and_then(|it| u16::try_from(it).ok()).unwrap_or(KUBELET_PORT);
+    let port = config.settings.kubelet_port();
     let needs = NetworkNeeds {
         hosts: new.iter().map(|key| (key.clone(), layouts[key].address)).collect(),
         ports: vec![Port { number: port, is_vital: false }],

@@ -1,10 +1,13 @@
 //! Observation of one host of a node pool.
 
 pub(super) mod kernel;
+pub(super) mod leftovers;
 pub(super) mod records;
+mod resolver;
 
 use host::messages::{FactsReply, FactsRequest, file};
 use host::{File, Host, HostError};
+use planner::artifacts::Digest;
 use planner::health::{About, Finding};
 use planner::host::{MachineId, Owner};
 use planner::node_pool::api_proxy::UNIT as API_PROXY;
@@ -16,6 +19,7 @@ use planner::node_pool::{
 };
 use sha256::{Sha256, hex};
 
+use self::resolver::Resolved;
 use super::backlog::Backlog;
 use super::cluster::ClusterView;
 use super::perform::api_proxy::{self, ApiProxy};
@@ -107,40 +111,40 @@ pub(super) async fn observe(
     cluster: Option<&ClusterView>,
 ) -> Result<HostObservation, HostError> {
     let files_for = |has_resolved, family| {
-        to_files(
-            cluster
-                .into_iter()
-                .flat_map(|it| config.settings.files(&it.settings, layout, has_resolved, family)),
-        )
+        let files =
+            cluster.map(|it| config.settings.files(&it.settings, layout, has_resolved, family));
+        to_files(files.into_iter().flatten())
     };
-    let images: Vec<_> = config
-        .images
-        .values()
-        .map(|it| format!("{}/{}", paths::IMAGES, hex(&it.bytes()[..])))
-        .collect();
+    let marker = |digest: &Digest| format!("{}/{}", paths::IMAGES, hex(&digest.bytes()[..]));
+    let images: Vec<_> = config.images.values().map(marker).collect();
     let request = request(files_for(false, Family::default()), &images);
     let claim = &config.own.claim;
-    let (reply, records, swaps) = tokio::try_join!(
+    let (reply, records, swaps, kubelet_config) = tokio::try_join!(
         host.facts(software::request(config, request)),
         records::read(host, config),
-        host.read("/proc/swaps", 0)
+        host.read("/proc/swaps", 0),
+        host.read(paths::KUBELET_CONFIG, 0)
     )?;
     check_inspected(host, &reply)?;
 
-    let has_resolved = exists(&reply, paths::RESOLVED);
+    let resolved = Resolved::of(&reply, &kubelet_config.content);
+    let has_resolved = resolved == Resolved::InUse;
     let files = files_for(has_resolved, software::family(&reply));
     let endpoint = cluster.map_or("", |it| &it.settings.endpoint);
-    let stamp_for = |endpoint: &str| {
+    let stamp_for = |endpoint: &str, has_resolved| {
         let settings = cluster
             .map(|it| ClusterSettings { endpoint: endpoint.to_owned(), ..it.settings.clone() });
         stamp(&to_files(
             settings.iter().flat_map(|it| config.settings.stamped_files(it, layout, has_resolved)),
         ))
     };
-    let stamp = stamp_for(endpoint);
+    let stamp = stamp_for(endpoint, has_resolved);
     let [kubelet, runtime] = [KUBELET, RUNTIME].map(|it| Running::of(&reply, it, &stamp));
     let is_new = !exists(&reply, &stamp_path(KUBELET));
-    let is_stamped = |endpoint: &str| Running::of(&reply, KUBELET, &stamp_for(endpoint)).is_current;
+    let is_stamped = |endpoint: &str| {
+        let matches = |flag| Running::of(&reply, KUBELET, &stamp_for(endpoint, flag)).is_current;
+        matches(has_resolved) || resolved == Resolved::Unused && matches(true)
+    };
     let backlog = backlog(host, &reply).await?;
     let endpoints = match cluster.filter(|_| !is_new) {
         Some(it) => {
@@ -161,11 +165,10 @@ pub(super) async fn observe(
             || state == Files::Current && !files.iter().all(|it| is_written(&reply, it))
             || !registries::are_current(host, &config.settings).await?);
     let owner = records::owner(&records, &config.own);
-    let mut obstacle = obstacle(&reply, &swaps.content, config, &owner, kubelet);
-    // Only a new host is checked, so that no running node is refused.
-    if is_new && obstacle.is_none() {
-        obstacle = kernel::missing_modules(host, &reply).await?.map(Obstacle::KernelModules);
-    }
+    let obstacle = match obstacle(&reply, &swaps.content, config, &owner, kubelet) {
+        None if is_new => obstacle_of_new_host(host, &reply, config).await?,
+        found => found,
+    };
     let trouble = match (runtime.runs, kubelet.runs) {
         (false, _) => Some(format!("{RUNTIME} is not running")),
         (_, false) => Some(format!("{KUBELET} is not running")),
@@ -224,7 +227,7 @@ fn request(files: Vec<File>, images: &[String]) -> FactsRequest {
         [CGROUP_V2, SERVING_CERTIFICATE, paths::RESOLVED, paths::BACKLOG, &stamp_path(KUBELET)]
             .map(str::to_owned);
     FactsRequest {
-        units: [KUBELET, RUNTIME, API_PROXY].map(str::to_owned).into(),
+        units: [KUBELET, RUNTIME, API_PROXY, resolver::UNIT].map(str::to_owned).into(),
         files: files
             .into_iter()
             .map(|it| it.path)
@@ -272,6 +275,18 @@ fn obstacle(
         ),
     ];
     obstacles.into_iter().find_map(|(applies, it)| applies.then_some(it))
+}
+
+/// Returns an obstacle for which only a new host is checked, so that no running node is refused.
+async fn obstacle_of_new_host(
+    host: &Host,
+    reply: &FactsReply,
+    config: &RunConfig,
+) -> Result<Option<Obstacle>, HostError> {
+    match kernel::missing_modules(host, reply).await? {
+        Some(modules) => Ok(Some(Obstacle::KernelModules(modules))),
+        None => leftovers::obstacle(host, &config.settings).await,
+    }
 }
 
 pub(super) fn exists(reply: &FactsReply, path: &str) -> bool {

@@ -1,9 +1,9 @@
 //! Removal of a node from its host. Packages, binaries and images stay.
 
-use host::messages::RunRequest;
 use host::messages::run_reply::End;
 use host::messages::run_request::Program;
 use host::messages::service_request::Action;
+use host::messages::{FactsRequest, RunRequest, file};
 use host::{File, HostError, Locked};
 use planner::node_pool::{HostSettings, paths, release_of_client, with_shims_killed_on_stop};
 use serde::Deserialize;
@@ -17,6 +17,8 @@ use crate::drivers::{record_name, remove_service};
 const COMMAND_TIMEOUT_SECONDS: u32 = 900;
 /// The containerd namespace that Kubernetes uses.
 const NAMESPACE: &str = "k8s.io";
+
+const DOCKER: &str = "docker.service";
 
 /// The output of `findmnt --json`.
 #[derive(Deserialize)]
@@ -40,28 +42,72 @@ pub(crate) async fn clean(
     api_proxy::remove(host).await?;
     // Remove the registry passwords early, in case a later step fails.
     registries::remove(host).await?;
-    let unit = host.read(paths::RUNTIME_UNIT, 0).await?.content;
-    if !unit.is_empty() {
-        // Containers keep running when containerd stops, so start it to remove them. Skip this if containerd cannot start.
-        if host.service(Action::Start, RUNTIME).await.is_ok() {
-            remove_containers(host, config, layout).await?;
-            end_shims_at_stop(host, config, layout, &String::from_utf8_lossy(&unit)).await?;
-        }
-        // Do not disable the unit: the link that enables it belongs to the containerd package.
-        host.service(Action::Stop, RUNTIME).await?;
-        host.remove(paths::RUNTIME_UNIT, false).await?;
-        host.service(Action::ReadUnits, "").await?;
-    }
+    release_runtime(host, config, layout).await?;
+    let state = state_paths(host).await?;
     // Unmount volumes first, or deleting the state directory would delete their data. List the mounts again each time, because one
     // unmount may remove several.
-    while let Some(target) = last_mount(host).await? {
+    while let Some(target) = last_mount(host, &state).await? {
         run(host, Program::Umount, "", &["--", &target]).await?;
     }
-    for path in [paths::STATE, paths::CONFIG, paths::SYSCTL] {
+    for path in state.iter().map(String::as_str).chain([paths::CONFIG, paths::SYSCTL]) {
         host.remove(path, true).await?;
     }
     records::remove_former(host, &config.own).await?;
     host.remove_record(&record_name(&config.own.claim)).await.map(drop)
+}
+
+/// Removes the pods' containers and the pool's unit of containerd. If other programs use containerd, it goes on with the unit of its
+/// package. Otherwise it stops.
+async fn release_runtime(
+    host: &Locked,
+    config: &RunConfig,
+    layout: &HostSettings,
+) -> Result<(), HostError> {
+    let unit = host.read(paths::RUNTIME_UNIT, 0).await?.content;
+    if unit.is_empty() {
+        return Ok(());
+    }
+    // Docker has no namespace before its first container.
+    let docker = host.service(Action::Observe, DOCKER).await?;
+    let mut is_shared = docker.is_some_and(|it| it.process != 0);
+    // Containers keep running when containerd stops, so start it to remove them. Skip this if containerd cannot start.
+    if host.service(Action::Start, RUNTIME).await.is_ok() {
+        remove_containers(host, config, layout).await?;
+        let namespaces = ctr(host, config, layout, &["namespaces", "list", "--quiet"]).await?;
+        is_shared |= namespaces.lines().any(|it| it != NAMESPACE);
+        if !is_shared {
+            end_shims_at_stop(host, &String::from_utf8_lossy(&unit)).await?;
+        }
+    }
+    // A stop would also stop the units that require containerd. Do not disable the unit: that link belongs to the package.
+    if !is_shared {
+        host.service(Action::Stop, RUNTIME).await?;
+    }
+    host.remove(paths::RUNTIME_UNIT, false).await?;
+    host.service(Action::ReadUnits, "").await?;
+    if is_shared {
+        let has_unit =
+            host.service(Action::Observe, RUNTIME).await?.is_some_and(|it| it.load == "loaded");
+        // Without a unit of its own, the process serves the others until the next boot.
+        if has_unit {
+            host.service(Action::Restart, RUNTIME).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the paths to delete for the kubelet's state. A link to another disk stays, and so do the files of others in its target.
+async fn state_paths(host: &Locked) -> Result<Vec<String>, HostError> {
+    let request = FactsRequest { files: vec![paths::STATE.into()], ..FactsRequest::default() };
+    let facts = host.facts(request).await?;
+    let Some(link) = facts.files.iter().find(|it| it.kind() == file::Kind::Symlink) else {
+        return Ok(vec![paths::STATE.to_owned()]);
+    };
+    if link.directory.is_empty() {
+        return Ok(Vec::new());
+    }
+    let target = String::from_utf8_lossy(&link.directory);
+    Ok(paths::STATE_ENTRIES.map(|name| format!("{}/{name}", target.trim_end_matches('/'))).into())
 }
 
 async fn remove_containers(
@@ -81,25 +127,16 @@ async fn remove_containers(
 }
 
 /// Makes stopping containerd kill the remaining shims. containerd loses track of a shim if it deletes a task at the same time as the
-/// provider. Does nothing if another namespace exists, such as Docker's, because its containers need their shims.
-async fn end_shims_at_stop(
-    host: &Locked,
-    config: &RunConfig,
-    layout: &HostSettings,
-    unit: &str,
-) -> Result<(), HostError> {
-    let namespaces = ctr(host, config, layout, &["namespaces", "list", "--quiet"]).await?;
-    if namespaces.lines().any(|it| it != NAMESPACE) {
-        return Ok(());
-    }
+/// provider.
+async fn end_shims_at_stop(host: &Locked, unit: &str) -> Result<(), HostError> {
     let (path, content) =
         (paths::RUNTIME_UNIT.to_owned(), with_shims_killed_on_stop(unit).into_bytes());
     host.put(File { path, content, mode: 0o600, ..File::default() }).await?;
     host.service(Action::ReadUnits, "").await.map(drop)
 }
 
-/// Returns the last mount point that belongs to pods or to the kubelet.
-async fn last_mount(host: &Locked) -> Result<Option<String>, HostError> {
+/// Returns the last mount point that belongs to pods, or is below one of the `state` paths.
+async fn last_mount(host: &Locked, state: &[String]) -> Result<Option<String>, HostError> {
     let listed = run(host, Program::Findmnt, "", &["--json", "--list", "--output=TARGET"]).await?;
     let listed: Mounts = serde_json::from_str(&listed).map_err(|it| HostError::Failed {
         host: host.name().clone(),
@@ -107,14 +144,13 @@ async fn last_mount(host: &Locked) -> Result<Option<String>, HostError> {
         reason: format!("{it}"),
     })?;
     // Match substrings, so that mounts are also found if /var is a symlink.
-    let parts = [
-        "/kubelet/pods/",
-        &format!("{}/", paths::STATE),
-        "/run/netns/cni-",
-        "/run/containerd/io.containerd.grpc.v1.cri/",
-    ];
+    let parts = ["/kubelet/pods/", "/run/netns/cni-", "/run/containerd/io.containerd.grpc.v1.cri/"];
+    let is_in_state = |target: &str| {
+        target.contains(&format!("{}/", paths::STATE))
+            || state.iter().any(|path| target.starts_with(&format!("{path}/")))
+    };
     let mut targets = listed.filesystems.into_iter().map(|it| it.target);
-    Ok(targets.rfind(|it| parts.iter().any(|part| it.contains(part))))
+    Ok(targets.rfind(|it| is_in_state(it) || parts.iter().any(|part| it.contains(part))))
 }
 
 /// Runs the containerd client `ctr` in the Kubernetes namespace. Uses the client of the running containerd, which differs from

@@ -32,7 +32,7 @@ pub(crate) async fn refresh(
             &key,
             it.host_key.as_deref(),
         );
-        if let Some(obstacle) = it.facts.obstacle {
+        if let Some(obstacle) = it.facts.obstacle.clone() {
             let refusal = Refusal::Unsuitable(inputs.layouts[&key].name.clone(), obstacle);
             private.obstacles.insert(key.to_string(), refusal.to_string());
         }

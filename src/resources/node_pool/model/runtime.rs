@@ -6,7 +6,7 @@ use std::net::Ipv6Addr;
 use planner::artifacts::Version;
 use planner::node_pool::registries::{Credentials, DEFAULT, Registry};
 use planner::node_pool::software::ToolVersions;
-use planner::node_pool::{Proxy, Runtime};
+use planner::node_pool::{Proxy, Runtime, top_level_keys};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
 use tfplugin::path::Path;
@@ -29,7 +29,7 @@ model! {
         /// if `packages` is set.
         cni_plugins_version: Value<String> = optional().changes(ROLLING_RESTART).check(text("a version such as `1.9.1`", is_version)),
         /// TOML in configuration version 2 that is appended to the table `plugins."io.containerd.grpc.v1.cri"`. It may also start other
-        /// tables. Set mirrors in `registries`.
+        /// tables, but cannot set top-level keys such as `root`. Set mirrors in `registries`.
         config: Value<String> = optional().changes(ROLLING_RESTART).check(document_size()),
         /// The HTTP proxy through which containerd pulls images. Pods and the kubelet do not use it.
         proxy: Value<ProxyModel> = optional().changes(ROLLING_RESTART),
@@ -232,6 +232,38 @@ fn check_registry(name: &str, registry: &RegistryModel, at: &Path) -> Diagnostic
         refuse("Incomplete registry credentials", at.attribute(missing), &why);
     }
     errors
+}
+
+/// Refuses each top-level key of containerd in `config` that is new or has changed, and warns of the others.
+pub(crate) fn check_top_level_keys(prior: &RuntimeModel, planned: &RuntimeModel) -> Diagnostics {
+    let [before, now] = [prior, planned].map(|it| top_level_keys(&it.settings().config));
+    let judge = |(key, value): (&String, &String)| {
+        if before.get(key) == Some(value) {
+            return ignored_key_warning(key);
+        }
+        let at = Path::root("container_runtime").attribute("config");
+        refused("A top-level key of containerd cannot be set", Some(at), ignored_key(key))
+    };
+    now.iter().map(judge).collect()
+}
+
+pub(crate) fn ignored_key_warning(key: &str) -> Diagnostic {
+    Diagnostic::warning("A top-level key of containerd has no effect", ignored_key(key))
+        .hint("Any change of `config` drains the nodes, so this can wait for the next one.")
+        .at(Path::root("container_runtime").attribute("config"))
+}
+
+fn ignored_key(key: &str) -> String {
+    let advice = match key.split_once('.') {
+        Some(_) => "Move it below the header of its table, such as `[debug]`.",
+        None if key == "root" => {
+            "Remove it. To put the data on another disk, make /var/lib/containerd a link, as the guide \"containerd and registries\" shows."
+        }
+        None => "Remove it.",
+    };
+    format!(
+        "`config` continues the table of the CRI plugin, where containerd ignores `{key}`. {advice}"
+    )
 }
 
 /// Refuses mirrors in `config`, with which containerd cannot serve the kubelet. A pool that already has them can still be planned.

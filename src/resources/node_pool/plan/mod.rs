@@ -42,6 +42,7 @@ impl Plans for NodePool {
         let [was, is] = [prior, Some(planned)]
             .map(|it| it.map(|it| it.container_runtime.or_default()).unwrap_or_default());
         errors.extend(runtime::check_new_mirrors(&was, &is));
+        errors.extend(runtime::check_top_level_keys(&was, &is));
         errors.extend(checks::check_new_cloud_taint(prior, planned));
         let download = warn_of_unverified_download(
             client,

@@ -170,6 +170,21 @@ async fn refuses_mirrors_in_config_only_when_new() {
 }
 
 #[tokio::test]
+async fn refuses_top_level_key_of_containerd_only_when_changed() {
+    let config = |text: &str| runtime(&json!({ "config": text }));
+    let edit = config("root = '/data/containerd'");
+    for prior in [None, Some(&json!({})), Some(&config("root = '/srv'"))] {
+        expect(&plan(prior, &edit).await.0, &edit, "container_runtime.config", "ignores `root`");
+    }
+    for planned in [&edit, &config("enable_cdi = true\nroot = '/data/containerd'")] {
+        let (found, _) = plan(Some(&edit), planned).await;
+        let titles: Vec<_> = found.iter().map(tfplugin::diagnostics::Diagnostic::summary).collect();
+        assert_eq!(titles, ["A top-level key of containerd has no effect"]);
+        assert!(!found.has_errors());
+    }
+}
+
+#[tokio::test]
 async fn passes_password_only_to_hosts() {
     let change = plan(None, &login(&json!({}))).await.1.unwrap();
     let password = |model: &NodePoolModel| {

@@ -86,6 +86,11 @@ impl Lab {
         Self::with_layer_of("lab/services", "nodes", count)
     }
 
+    /// Like [`Self::with_nodes`], with Docker and systemd-resolved installed but not enabled.
+    pub fn with_used_hosts(count: usize) -> Option<Self> {
+        Self::with_layer_of("lab/used-hosts", "nodes", count)
+    }
+
     /// Like [`Self::with_packages`], with needrestart in automatic mode, and the installed libc as a package in `/srv/libc6.deb`.
     pub fn with_needrestart(count: usize) -> Option<Self> {
         Self::with_layer_of("lab/needrestart", "packages", count)

@@ -2,10 +2,11 @@
 
 use std::fs::File;
 use std::io::Read as _;
+use std::os::fd::AsRawFd as _;
 
 use agent_api::File as Seen;
 use agent_api::file::Kind;
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat, fstat, openat, readlinkat, statat};
+use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, Stat, fstat, openat, readlinkat, statat};
 use rustix::io::Errno;
 use sha256::Sha256;
 
@@ -24,7 +25,11 @@ pub(crate) fn describe(root: &Root, path: &[u8]) -> Seen {
 pub(crate) fn describe_up_to(root: &Root, path: &[u8], digest_limit: u64) -> Seen {
     let described = HostPath::parse(path).and_then(|parsed| {
         let Some(handle) = root.find(&parsed)? else { return Ok(absent(path)) };
-        observe(&handle, digest_limit)
+        let mut seen = observe(&handle, digest_limit)?;
+        if seen.kind() == Kind::Symlink && !root.is_own() {
+            seen.directory = real_directory(root, &parsed).unwrap_or_default().into();
+        }
+        Ok(seen)
     });
     described.unwrap_or_else(|error| Seen {
         path: path.to_vec().into(),
@@ -32,6 +37,13 @@ pub(crate) fn describe_up_to(root: &Root, path: &[u8], digest_limit: u64) -> See
         error: tonic::Status::from(error).message().to_owned(),
         ..Seen::default()
     })
+}
+
+/// Returns the path without symlinks of the directory at `path`, or `None` if there is no directory.
+fn real_directory(root: &Root, path: &HostPath) -> Option<Vec<u8>> {
+    let directory = root.directory(path).ok()?;
+    let link = format!("/proc/self/fd/{}", directory.as_raw_fd());
+    Some(readlinkat(CWD, link, Vec::new()).ok()?.into_bytes())
 }
 
 fn absent(path: &[u8]) -> Seen {

@@ -4,12 +4,15 @@
 //! they have to restart. The files of [`registries`] are read at each pull, and need no restart.
 
 pub mod api_proxy;
+pub mod drop_ins;
 pub mod firewall;
+mod ports;
 mod proxy;
 pub mod registries;
 mod stamped;
 #[cfg(test)]
 mod tests;
+mod top_level_keys;
 mod units;
 
 use std::collections::BTreeMap;
@@ -19,6 +22,7 @@ use serde_json::{Map, Value, json};
 
 pub use self::proxy::Proxy;
 use self::registries::Registry;
+pub use self::top_level_keys::top_level_keys;
 pub use self::units::{RESERVED_FLAGS, release_of_client, with_shims_killed_on_stop};
 use super::desired::software::{Family, ToolVersions};
 use crate::control_plane::{Cidr, Version};
@@ -42,6 +46,24 @@ pub mod paths {
     pub const IMAGES: &str = "/etc/kubelet/images";
     /// The kubelet's state directory. Storage drivers expect this path.
     pub const STATE: &str = "/var/lib/kubelet";
+    /// The entries that a kubelet or the pool creates in [`STATE`].
+    pub const STATE_ENTRIES: [&str; 15] = [
+        "pki",
+        "config.json",
+        "actuated_pods_state",
+        "allocated_pods_state",
+        "checkpoints",
+        "cpu_manager_state",
+        "device-plugins",
+        "dra_manager_state",
+        "graceful_node_shutdown_state",
+        "image_manager",
+        "memory_manager_state",
+        "plugins",
+        "plugins_registry",
+        "pod-resources",
+        "pods",
+    ];
     /// The sysctl settings for pod networking.
     pub const SYSCTL: &str = "/etc/sysctl.d/90-kubelet.conf";
     /// The list of systemd-resolved's upstream name servers. Pods need it because they cannot reach the stub resolver.

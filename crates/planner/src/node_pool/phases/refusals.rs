@@ -49,7 +49,7 @@ fn refuse_host(host: SeenHost) -> Option<Refusal> {
             Some(Refusal::Foreign(name.clone(), owner))
         }
         Owner::Unowned | Owner::Unfinished | Owner::Ours { .. } => {
-            let obstacle = facts.obstacle?;
+            let obstacle = facts.obstacle.clone()?;
             let needs_start = facts.files != Files::Current || facts.health == Health::Down;
             needs_start.then(|| Refusal::Unsuitable(name.clone(), obstacle))
         }
