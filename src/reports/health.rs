@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use formats::backup::DirectoryFault;
 use planner::health::diagnosis::{Cause, Layer, diagnose};
-use planner::health::{About, Fault, Finding, Findings, Health, Problem, Unusable};
+use planner::health::{About, Advisory, Fault, Finding, Findings, Health, Problem, Unusable};
 use tfplugin::api::Context;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::value::Value;
@@ -100,13 +100,16 @@ pub(crate) fn dated(warnings: Diagnostics) -> Diagnostics {
 
 /// Returns the warnings for the advice of a check. Unlike those of [`report`], they never make a refresh fail.
 pub(crate) fn advice(object: &str, health: &Health) -> Diagnostics {
-    let advisories = health.advisories.iter().filter_map(|it| {
-        Some(Diagnostic::warning(it.title()?, format!("{it}.")).hint(it.advice()))
-    });
+    let advisories = health.advisories.iter().filter_map(advisory_warning);
     titled(object, Cause::of_each(&health.advice).iter().map(warning))
         .into_iter()
         .chain(advisories)
         .collect()
+}
+
+/// Returns the warning for a piece of advice, unless only `status` gives it.
+pub(crate) fn advisory_warning(advisory: &Advisory) -> Option<Diagnostic> {
+    Some(Diagnostic::warning(advisory.title()?, format!("{advisory}.")).hint(advisory.advice()))
 }
 
 fn titled(object: &str, warnings: impl IntoIterator<Item = Diagnostic>) -> Diagnostics {

@@ -55,6 +55,9 @@ struct EndpointStatus {
     /// True if no endpoint of the control plane answers.
     #[serde(skip)]
     is_api_down: bool,
+    /// True if the endpoint is a virtual IP that does not answer the standbys either.
+    #[serde(skip)]
+    is_blocked: bool,
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -112,7 +115,8 @@ struct HostStatus {
 impl Status {
     /// Judges the layers, which must be in the order of [`LAYERS`].
     pub(super) fn new(checked: &[Checked<'_>]) -> Self {
-        let endpoints: Vec<_> = checked.iter().flat_map(EndpointStatus::all).collect();
+        let endpoints: Vec<_> =
+            checked.iter().flat_map(|it| EndpointStatus::all(it, checked)).collect();
         let lacks_api = |known: &Known| {
             let is_own = |it: &&EndpointStatus| known.cluster() == Some(it.name.as_str());
             known.resource == "ha_node_pool"
@@ -184,8 +188,20 @@ impl Status {
     }
 }
 
+impl Checked<'_> {
+    /// Returns true if this resource is a load balancer of the control plane, and its virtual IP is blocked.
+    fn blocks(&self, control_plane: &Known) -> bool {
+        self.health.advisories.iter().any(|advisory| {
+            let Advisory::BlockedAddress { address, .. } = advisory else { return false };
+            self.known.name() == control_plane.name()
+                || control_plane.endpoint() == Some(&address.to_string())
+        })
+    }
+}
+
 impl EndpointStatus {
-    fn all(checked: &Checked<'_>) -> Vec<Self> {
+    fn all(checked: &Checked<'_>, layers: &[Checked<'_>]) -> Vec<Self> {
+        let is_blocked = layers.iter().any(|layer| layer.blocks(checked.known));
         let mut all = Vec::new();
         for (endpoint, probed) in checked.api.clone() {
             let (answers, reason) = match probed {
@@ -199,7 +215,15 @@ impl EndpointStatus {
             let role = if all.is_empty() { EndpointRole::New } else { EndpointRole::Previous };
             let (name, role) =
                 (checked.known.name().to_owned(), (1 < checked.api.len()).then_some(role));
-            all.push(Self { name, endpoint, answers, reason, role, is_api_down: false });
+            all.push(Self {
+                name,
+                endpoint,
+                answers,
+                reason,
+                role,
+                is_api_down: false,
+                is_blocked,
+            });
         }
         let is_api_down = all.iter().all(|it| it.answers == Some(false));
         all.into_iter().map(|it| Self { is_api_down, ..it }).collect()
@@ -218,6 +242,9 @@ impl EndpointStatus {
                 format!("The API of {name} is DOWN at {endpoint}: {reason}.")
             }
             Some(false) => format!("The API of {name} does not answer at {endpoint}: {reason}."),
+            None if self.is_blocked => format!(
+                "The API of {name} is not reachable at {endpoint} from this machine: {reason}. Its virtual IP does not answer the other load balancers either: see the advice below."
+            ),
             None => format!(
                 "The API of {name} accepts connections at {endpoint} from its hosts, but not from this machine: {reason}."
             ),

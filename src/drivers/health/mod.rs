@@ -109,11 +109,16 @@ where
 fn unwritable(host: &str, disk: &Disk) -> Option<Advisory> {
     if disk.is_read_only {
         Some(Advisory::ReadOnlyDisk(host.to_owned()))
-    } else if 0 < disk.used && disk.available == 0 {
+    } else if is_full(disk) {
         Some(Advisory::FullDisk(host.to_owned()))
     } else {
         None
     }
+}
+
+/// Returns true if only root can still write to a disk.
+pub(super) fn is_full(disk: &Disk) -> bool {
+    0 < disk.used && disk.available == 0
 }
 
 /// Records the addresses at which the next layer uses the hosts.

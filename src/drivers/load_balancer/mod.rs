@@ -18,7 +18,7 @@ use std::time::Duration;
 use host::HostError;
 use host::messages::ListenReply;
 use planner::Next;
-use planner::health::Unusable;
+use planner::health::{Advisory, Unusable};
 use planner::load_balancer::{
     Facts, NetworkConflicts, Node, Observed, Process, Refusal, Step, fault, leave, next,
 };
@@ -30,6 +30,7 @@ use tokio::time::Instant;
 pub use self::checks::conflicts::{needs, network_needs};
 pub(super) use self::checks::health::{check, units};
 pub(super) use self::checks::probe;
+use self::checks::reachability::blocked_address;
 pub use self::checks::status::{NodeReport, Report, status};
 pub use self::layout::HostLayout;
 pub use self::observe::HostObservation;
@@ -121,6 +122,19 @@ impl<'a> Balancer<'a> {
     /// Returns the load balancer's id. A resumed creation keeps the id of the interrupted attempt.
     pub fn id(&self) -> &str {
         &self.run_config.own.id
+    }
+
+    /// Returns advice if the virtual IP has one holder, and cannot be reached there.
+    pub async fn blocked_address(&self) -> Option<Advisory> {
+        let desired = &self.run_config.desired;
+        let address = (desired.virtual_ip.as_ref()?.address.address(), desired.port).into();
+        let current = self.observations.keys().filter(|key| !key.is_former()).cloned();
+        let (holders, standbys): (BTreeSet<_>, BTreeSet<_>) =
+            current.partition(|key| self.observations[key].holds());
+        if 1 < holders.len() {
+            return None;
+        }
+        blocked_address(self.fleet, address, holders.first()?, &standbys).await
     }
 
     /// Returns the nodes whose proxy is running but has no healthy backend.

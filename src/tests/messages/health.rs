@@ -88,6 +88,13 @@ pub(super) fn all() -> Vec<String> {
     let advisories = vec![
         Advisory::Clock(s("c"), Offset(-7_200_000_000)),
         Advisory::FullDisk(s("c")),
+        Advisory::UnwritableAuditLog(s("b")),
+        Advisory::DeletedAuditLog(s("c")),
+        Advisory::BlockedAddress {
+            address: (address, 6443).into(),
+            holder: s("a"),
+            standbys: vec![s("b"), s("c")],
+        },
         Advisory::Suspended(s("c")),
         Advisory::ReadOnlyDisk(s("c")),
         Advisory::LocalClock(Offset(400_000_000_000)),

@@ -2,6 +2,7 @@
 
 mod full_disk;
 mod imports;
+mod kept_hosts;
 mod slow_hosts;
 mod unfinished;
 

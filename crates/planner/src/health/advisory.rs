@@ -1,11 +1,13 @@
 //! Advice about a whole resource that works.
 
 use std::fmt;
+use std::net::SocketAddr;
 
 use formats::service::AGENT_STATE;
 
 use super::clocks::Offset;
 use crate::control_plane::ClusterWork;
+use crate::name::List;
 
 /// A piece of advice. Its `Display` states the problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +20,19 @@ pub enum Advisory {
     FullDisk(String),
     /// That disk of this host is read-only.
     ReadOnlyDisk(String),
+    /// The disk with the audit log of this host is full or read-only.
+    UnwritableAuditLog(String),
+    /// The audit log of this host was deleted while its API server ran.
+    DeletedAuditLog(String),
+    /// A connection to the virtual IP gets no answer, although its holder serves.
+    BlockedAddress {
+        /// The virtual IP, with the port of the load balancer.
+        address: SocketAddr,
+        /// The host that holds the address.
+        holder: String,
+        /// The other hosts, which have tried to connect.
+        standbys: Vec<String>,
+    },
     /// An operator has suspended this host.
     Suspended(String),
     /// No member of the etcd cluster has the settings of a backup.
@@ -45,6 +60,12 @@ impl Advisory {
             }
             Self::FullDisk(host) => Some(format!("The disk of {host} is full")),
             Self::ReadOnlyDisk(host) => Some(format!("The disk of {host} is read-only")),
+            Self::UnwritableAuditLog(host) | Self::DeletedAuditLog(host) => {
+                Some(format!("The API server on {host} loses its audit events"))
+            }
+            Self::BlockedAddress { address, .. } => {
+                Some(format!("The virtual IP {} is not reachable", address.ip()))
+            }
             Self::Suspended(host) => Some(format!("The host {host} is suspended")),
             Self::NoBackup
             | Self::SingleCopy
@@ -68,6 +89,15 @@ impl Advisory {
             }
             Self::ReadOnlyDisk(_) => {
                 "An apply treats a host on which it cannot write as unreachable. Look for disk errors with `dmesg` there, and repair or replace the host."
+            }
+            Self::UnwritableAuditLog(_) => {
+                "The API server keeps serving, but its events are lost. Free space on that disk, or mount it for writing."
+            }
+            Self::DeletedAuditLog(_) => {
+                "The API server keeps serving, but its events are lost. Run `terraform-provider-ha restart control-plane`, which creates the file again."
+            }
+            Self::BlockedAddress { .. } => {
+                "Unless a firewall admits only your clients, they cannot connect either. Allow the virtual IP for each load balancer in the port security of OpenStack or the IP filter of Proxmox, and its port in the firewalls. The guide \"Load balancer\" has the settings."
             }
             Self::Suspended(_) => {
                 "It counts as a failed host, and no apply starts its services. `terraform-provider-ha resume HOST` puts it back into service."
@@ -102,6 +132,17 @@ impl fmt::Display for Advisory {
             Self::ReadOnlyDisk(host) => {
                 write!(f, "{host}: the disk with {AGENT_STATE} is read-only")
             }
+            Self::UnwritableAuditLog(host) => {
+                write!(f, "{host}: the disk with the audit log in /var/log is full or read-only")
+            }
+            Self::DeletedAuditLog(host) => {
+                write!(f, "{host}: the audit log in /var/log was deleted")
+            }
+            Self::BlockedAddress { address, holder, standbys } => write!(
+                f,
+                "the virtual IP is on {holder}, but {address} answers neither {} nor this machine",
+                List(standbys)
+            ),
             Self::Suspended(host) => write!(f, "{host} is suspended"),
             Self::NoBackup => f.write_str("the cluster has no backup"),
             Self::SingleCopy => f.write_str("each snapshot is on the disk of only one host"),

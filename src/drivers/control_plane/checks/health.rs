@@ -5,9 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use clients::kubernetes::{Api, Binding, Credentials};
-use host::messages::FactsRequest;
+use host::messages::{FactsRequest, file};
 use host::{Host, HostError};
-use planner::control_plane::{CaKind, ClusterWork, Component, Route};
+use planner::control_plane::{CaKind, ClusterWork, Component, Layout, Route};
 use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Problem};
 use planner::host::{Metrics, Placement};
 use planner::name::ClusterName;
@@ -21,9 +21,10 @@ use crate::drivers::control_plane::access::api_server::read_journal;
 use crate::drivers::control_plane::access::{ADMINISTRATORS, Access, credentials};
 use crate::drivers::control_plane::layout::{ETCD_CREDENTIALS, UNITS, ca, dir};
 use crate::drivers::control_plane::observe::cluster::undecryptable_secret;
+use crate::drivers::control_plane::observe::running::flag;
 use crate::drivers::control_plane::perform::etcd_proxy::{self, proxy_unit};
 use crate::drivers::health::{
-    Checked, Links, Services, check_hosts, expiries, locate, without_credentials,
+    Checked, Links, Services, check_hosts, expiries, is_full, locate, without_credentials,
 };
 use crate::drivers::renewal;
 use crate::engine::{Fleet, FleetKey};
@@ -61,6 +62,7 @@ struct ServingCertificate {
 struct Node {
     problems: Vec<Problem>,
     advice: Option<Problem>,
+    audit_loss: Option<Advisory>,
     expiries: Vec<Expiry>,
     etcd: Links,
     /// True if the API server is ready.
@@ -119,6 +121,7 @@ pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health
     health.expiries.extend(nodes().next().into_iter().flat_map(|(_, it)| it.expiries.clone()));
     health.problems.extend(nodes().flat_map(|(_, it)| it.problems.clone()));
     health.advice.extend(nodes().filter_map(|(_, it)| it.advice.clone()));
+    health.advisories.extend(nodes().filter_map(|(_, it)| it.audit_loss.clone()));
     if nodes().next().is_some() && !nodes().any(|(_, it)| it.has_recipients) {
         health.advisories.push(Advisory::NoRecoveryBundle);
     }
@@ -175,7 +178,8 @@ impl NodeCheck<'_> {
         let request = FactsRequest { units: units.to_vec(), ..FactsRequest::default() };
         let services = Services::read(self.key, self.host, request).await?;
         let process = services.facts.units.iter().find(|it| it.name == units[0]);
-        let route = Route::of(process.map(|it| it.arguments.as_slice()).unwrap_or_default());
+        let arguments = process.map(|it| it.arguments.as_slice()).unwrap_or_default();
+        let route = Route::of(arguments);
         let members = self.applied.etcd.members();
         let files = ETCD_CREDENTIALS.map(|it| format!("{}/pki/{it}", dir(self.name)));
         let controller = |it| async move { self.probe_controller(it).await };
@@ -229,6 +233,7 @@ impl NodeCheck<'_> {
         Ok(Node {
             problems,
             advice,
+            audit_loss: if answer.is_some() { self.audit_loss(arguments).await? } else { None },
             expiries: expiries?,
             etcd,
             serves: answer.is_some(),
@@ -236,6 +241,27 @@ impl NodeCheck<'_> {
             has_service_endpoints: self.applied.service_endpoints.is_some(),
             postponed: journal?.unwrap_or_default().postponed,
         })
+    }
+
+    /// Returns advice if the ready API server with these arguments cannot write its audit log.
+    async fn audit_loss(&self, arguments: &[String]) -> Result<Option<Advisory>, HostError> {
+        let (Some(_), Ok(layout)) =
+            (flag(arguments, "--audit-log-path="), Layout::new(self.name, ""))
+        else {
+            return Ok(None);
+        };
+        let request = FactsRequest {
+            disks: vec![layout.log().to_string().into()],
+            files: vec![format!("{}/audit.log", layout.log()).into()],
+            digest_limit: 1,
+            ..FactsRequest::default()
+        };
+        let (facts, host) = (self.host.facts(request).await?, self.key.to_owned());
+        if facts.disks.iter().any(|disk| disk.is_read_only || is_full(disk)) {
+            return Ok(Some(Advisory::UnwritableAuditLog(host)));
+        }
+        let is_deleted = facts.files.iter().any(|it| it.kind() == file::Kind::Absent);
+        Ok(is_deleted.then_some(Advisory::DeletedAuditLog(host)))
     }
 
     /// Checks the etcd proxy, if the host has one or the API server needs it.

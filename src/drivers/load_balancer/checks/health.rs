@@ -1,18 +1,19 @@
 //! The health check of a load balancer.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use clients::haproxy::{Server, Status};
 use formats::balancer::Report;
 use host::messages::{FactsRequest, Unit};
 use host::{Host, HostError};
-use planner::health::{Activity, Fault, Health, Peer, Problem};
+use planner::health::{Activity, Advisory, Fault, Health, Peer, Problem};
 use planner::load_balancer::{Engine, Files, fault, proxy_units};
 use planner::name::{ClusterName, Name};
 use tokio::time::{Instant, timeout_at};
 
 use super::holders;
+use super::reachability::blocked_address;
 use crate::drivers::health::{Services, check_hosts, retry_until};
 use crate::drivers::load_balancer::layout::{engine_units, hook_unit, keepalived_unit};
 use crate::drivers::load_balancer::observe::applied::Applied;
@@ -30,6 +31,7 @@ struct Node {
     /// The backends as the proxy sees them. Empty if it does not answer.
     backends: BTreeMap<String, Server>,
     virtual_ip: Option<IpAddr>,
+    port: Option<u16>,
     monitor_unit: String,
     /// The report of the monitor. `None` unless it runs.
     report: Option<Report>,
@@ -63,8 +65,14 @@ pub(crate) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Hea
     let mut is_held = addresses.is_empty();
     for address in addresses {
         let found = timeout_at(by, holders::check(fleet, &health, name, address)).await;
-        is_held |= found.as_ref().map_or(true, |found| found.is_held);
-        health.problems.extend(found.into_iter().flat_map(|found| found.problems));
+        let Ok(found) = found else {
+            is_held = true;
+            continue;
+        };
+        is_held |= !found.holders.is_empty();
+        health.problems.extend(found.problems);
+        let advice = timeout_at(by, reach_holder(fleet, &nodes, address, &found.holders)).await;
+        health.advisories.extend(advice.ok().flatten());
     }
     if !is_held {
         health.topology.working.clear();
@@ -83,6 +91,23 @@ pub(crate) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Hea
     }
     health.tolerated_failures = reliable.min(backends).saturating_sub(1);
     health
+}
+
+/// Returns advice if the only holder of `address` serves, but cannot be reached there.
+async fn reach_holder(
+    fleet: &Fleet,
+    nodes: &BTreeMap<Name, Node>,
+    address: IpAddr,
+    holders: &[String],
+) -> Option<Advisory> {
+    let [holder] = holders else { return None };
+    let (holder, node) = nodes.iter().find(|(name, _)| name.as_str() == holder)?;
+    if node.problems.iter().any(|it| it.fault.is_outage()) {
+        return None;
+    }
+    let standbys = nodes.keys().filter(|name| *name != holder).map(FleetKey::current).collect();
+    let address = SocketAddr::new(address, node.port?);
+    blocked_address(fleet, address, &FleetKey::current(holder), &standbys).await
 }
 
 /// Checks one node. `silent` has the addresses of the hosts that do not answer the provider.
@@ -162,7 +187,16 @@ async fn check_node(
         })
         .collect();
     problems.extend(missing);
-    Ok(Node { problems, pending_restarts, proxy_unit, backends, virtual_ip, monitor_unit, report })
+    Ok(Node {
+        problems,
+        pending_restarts,
+        proxy_unit,
+        backends,
+        virtual_ip,
+        port: applied.port,
+        monitor_unit,
+        report,
+    })
 }
 
 /// Lists the running monitors that cannot talk to each other, the backends that get no new clients, and the proxies that are

@@ -18,8 +18,8 @@ const LISTEN_MILLISECONDS: u32 = 100;
 
 /// The result of the check.
 pub(crate) struct Found {
-    /// True if a checked node holds the address.
-    pub(crate) is_held: bool,
+    /// The checked nodes that hold the address.
+    pub(crate) holders: Vec<String>,
     pub(crate) problems: Vec<Problem>,
 }
 
@@ -52,7 +52,7 @@ pub(crate) async fn check(
             ));
         }
     }
-    Found { is_held: !holders.is_empty(), problems }
+    Found { holders, problems }
 }
 
 fn holds(node: &Facts, address: IpAddr) -> bool {

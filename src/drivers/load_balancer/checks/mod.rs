@@ -5,5 +5,6 @@ pub(super) mod conflicts;
 pub(super) mod health;
 mod holders;
 pub(crate) mod probe;
+pub(super) mod reachability;
 pub(super) mod status;
 mod trial;

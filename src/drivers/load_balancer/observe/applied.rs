@@ -13,6 +13,7 @@ use crate::engine::record::view;
 pub(crate) struct Applied {
     engine: Option<String>,
     install: Option<String>,
+    pub(crate) port: Option<u16>,
     virtual_ip: Option<VirtualIp>,
 }
 

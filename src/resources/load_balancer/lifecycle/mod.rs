@@ -30,7 +30,7 @@ use crate::lifecycle::host_resource::{
 };
 use crate::provider::host_key_pins::Locations;
 use crate::provider::{Client, Unresolved};
-use crate::reports::health::Refreshed;
+use crate::reports::health::{Refreshed, advisory_warning};
 use crate::reports::network::check_network;
 
 type RunResult = ResultOf<LoadBalancer>;
@@ -177,6 +177,7 @@ impl Converges for LoadBalancer {
                 world.nodes_without_healthy_backend().into_iter().map(no_healthy_backend_warning),
             );
             warnings.extend(multiple_holders(world.observations()));
+            warnings.extend(world.blocked_address().await.as_ref().and_then(advisory_warning));
         }
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
