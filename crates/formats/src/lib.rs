@@ -10,6 +10,7 @@ pub mod consumers;
 pub mod defragmentation;
 pub mod disk;
 pub mod etcd_proxy;
+pub mod fapolicyd;
 pub mod nginx;
 pub mod node;
 pub mod recovery;

@@ -32,6 +32,16 @@ fn hosts(on: &Stacked, machine: &VirtualMachine<'_>) -> String {
     )
 }
 
+/// Makes fapolicyd deny all programs below `/usr/local`, except those that `rule` allows, and waits until it does.
+fn allow_by_fapolicyd(machine: &VirtualMachine<'_>, rule: &str) {
+    let deny = "deny perm=execute all : dir=/usr/local/\nallow perm=any all : all";
+    machine.ssh(&format!(
+        "cd /etc/fapolicyd/rules.d && echo '{deny}' >90-deny.rules && echo '{rule}' >25-ha.rules &&
+        cp /bin/true /usr/local/bin/denied && systemctl reset-failed && systemctl restart fapolicyd &&
+        while setpriv --reuid=1 /usr/local/bin/denied; do systemctl is-active fapolicyd || exit; sleep 1; done"
+    ));
+}
+
 mod soak {
     use super::*;
 
@@ -142,6 +152,50 @@ mod soak {
             machine.ssh("cat /proc/$(pgrep -nx haproxy)/attr/current"),
             "haproxy (enforce)\n"
         );
+    }
+
+    #[test]
+    fn names_rule_that_fapolicyd_needs() {
+        let Some(mut image) = Image::with_fapolicyd() else { return };
+        image.setup = Some(FEW_CAS.to_owned());
+        let Some(lab) = Lab::with_hosts(1) else { return };
+        let on = &Stacked::on(lab, Engine::Tofu);
+        let mut machine = VirtualMachine::start(&on.lab, &image);
+        on.configure_ssh(r#"connect_timeout = "2m""#);
+        let (address, other) = (machine.address(), on.lab.address(0));
+        let virtual_ip = on.lab.virtual_ip();
+        on.at.config(&format!(
+            r#"locals {{
+                 hosts = {{ vm = {{ host = {{ address = "{address}" }} }} }}
+               }}
+               resource "ha_etcd_cluster" "this" {{
+                 name    = "prod"
+                 version = "{ETCD}"
+                 members = local.hosts
+               }}
+               resource "ha_load_balancer" "this" {{
+                 name         = "prod"
+                 port         = 6443
+                 nodes        = merge(local.hosts, {{ h0 = {{ host = {{ address = "{other}" }} }} }})
+                 backends     = {{ server = "{other}:22" }}
+                 virtual_ip   = {{ address = "{virtual_ip}/24", router_id = 71 }}
+                 health_check = {{ protocol = "tcp" }}
+               }}"#
+        ));
+        let rule = formats::fapolicyd::ADVICE.split('`').nth(1).unwrap();
+        assert!(blocks(GUIDE, "## fapolicyd", "shell")[0].contains(rule));
+        // The default rules have this effect, but need the database of the packages.
+        let only_root = "allow perm=any uid=0 : all";
+        machine.wait_for_boot();
+
+        allow_by_fapolicyd(&machine, "");
+        on.apply_fails()
+            .prints("the agent cannot be installed: the host runs fapolicyd")
+            .prints(rule);
+        allow_by_fapolicyd(&machine, only_root);
+        on.apply_fails().prints("cannot start etcd").prints(rule);
+        allow_by_fapolicyd(&machine, rule);
+        on.apply();
     }
 
     #[test]

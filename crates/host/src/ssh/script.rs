@@ -34,7 +34,7 @@ pub(super) enum Word {
 }
 
 /// The script's failure codes, each with its error message.
-const FAILURES: [(&str, &str); 6] = [
+const FAILURES: [(&str, &str); 7] = [
     ("sha256sum", "the command `sha256sum` is missing"),
     (
         "directory",
@@ -49,6 +49,7 @@ const FAILURES: [(&str, &str); 6] = [
         "its directory does not allow binaries to run (mounted with `noexec`?): set `install_directory` of the provider block \
          to another one",
     ),
+    ("fapolicyd", formats::fapolicyd::ADVICE),
 ];
 
 /// The method of becoming root.
@@ -104,7 +105,8 @@ fn script(
         let _ = write!(machines, "{machine}) d={directory}/{short} h={digest} n={size};; ");
     }
     // A redirection that may fail is attached to `true`, because a failed redirection of a special built-in would exit the shell. An
-    // interrupted upload fails the digest check and is removed. The file is synced, because later starts trust it by name.
+    // interrupted upload fails the digest check and is removed. The file is synced, because later starts trust it by name. A shell
+    // reports a denied program by the status 126.
     [
         "umask 022; ",
         &format!("say() {{ echo \"ha-agent {nonce} $*\"; }}; "),
@@ -125,6 +127,8 @@ fn script(
         "[ -x $p ] || fail noexec; ",
         &format!("find {directory} -mindepth 1 -maxdepth 1 -mtime +{RETENTION_DAYS} -exec rm -rf {{}} + 2>/dev/null; "),
         "}; ",
+        "[ -e /run/fapolicyd.pid ] || [ -e /run/fapolicyd/fapolicyd.pid ] && ",
+        "{ $p --version >/dev/null || [ $? -ne 126 ] || fail fapolicyd; }; ",
         &format!("exec $p serve --nonce {nonce} --binaries {binaries}"),
     ]
     .concat()

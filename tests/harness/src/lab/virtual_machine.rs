@@ -70,6 +70,11 @@ impl Image {
         Self::build(Platform::AppArmor, "lab/confined", &[])
     }
 
+    /// Builds a machine with HAProxy, keepalived and fapolicyd.
+    pub fn with_fapolicyd() -> Option<Self> {
+        Self::build(Platform::AppArmor, "lab/fapolicyd", &[])
+    }
+
     /// Builds a machine with the servers and clients of NFS and SMB.
     pub fn with_shares() -> Option<Self> {
         Self::build(Platform::AppArmor, "lab/shares", &[])

@@ -2,4 +2,5 @@
 
 pub(crate) mod disk;
 pub(crate) mod network;
+pub(crate) mod programs;
 pub(crate) mod system;

@@ -9,10 +9,12 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use formats::fapolicyd;
 use rustix::fs::{Gid, Uid};
 use tokio::runtime::Handle;
 
 use crate::error::{AgentError, chain};
+use crate::host::facts::programs;
 use crate::host::files::owner::Owner;
 use crate::host::system::program::{self, Call, Confined};
 
@@ -96,12 +98,23 @@ fn ask(file: &File, name: &str, argument: &str) -> Answer {
     let doing = format!("read the version of {name}");
     let confined = Confined { file, user, environment: HashMap::new() };
     let ended = Handle::current().block_on(program::run_confined(call, confined));
-    let ended = ended.and_then(|it| it.success(&doing)).map_err(unclear)?;
+    let ended = ended.and_then(|it| it.success(&doing));
+    let ended = ended.map_err(|error| denial(&error).unwrap_or_else(|| unclear(error)))?;
     let output = String::from_utf8_lossy(&ended.stdout);
     printed(&output).ok_or_else(|| {
         let line: String = output.lines().next().unwrap_or_default().chars().take(100).collect();
         format!("{name} does not report its version: it printed {line:?}")
     })
+}
+
+/// Returns the error with advice if a program was not permitted to start, and fapolicyd runs.
+fn denial(error: &AgentError) -> Option<String> {
+    let text = chain(error);
+    if !text.contains(fapolicyd::DENIAL) {
+        return None;
+    }
+    let running = programs::running(vec![fapolicyd::PROGRAM.to_owned()]).ok()?;
+    (!running.is_empty()).then(|| format!("{text}, and {}", fapolicyd::ADVICE))
 }
 
 /// Returns the architecture of an ELF file if it differs from the host's. Other problems are left for the kernel to report.

@@ -2,7 +2,6 @@
 
 mod directory_access;
 mod limits;
-mod programs;
 
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use tokio::task::spawn_blocking;
 
 use super::{artifacts, machine_id, packages};
 use crate::error::AgentError;
-use crate::host::facts::{disk, network, system};
+use crate::host::facts::{disk, network, programs, system};
 use crate::host::files::path_handle::Root;
 use crate::host::files::{directory, observe, tree_owner};
 use crate::host::system::clock;

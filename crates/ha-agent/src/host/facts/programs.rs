@@ -9,7 +9,7 @@ use crate::error::AgentError;
 const NAME_BYTES: usize = 15;
 
 /// Returns those of `programs` that have a process, which may be frozen or shutting down.
-pub(super) fn running(mut programs: Vec<String>) -> Result<Vec<String>, AgentError> {
+pub(crate) fn running(mut programs: Vec<String>) -> Result<Vec<String>, AgentError> {
     if programs.is_empty() {
         return Ok(programs);
     }
