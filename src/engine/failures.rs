@@ -49,11 +49,13 @@ pub fn unusable(error: &HostError) -> Unusable {
             if let Some(remembered) = source.downcast_ref::<Unusable>() {
                 return remembered.clone();
             }
-            match source.downcast_ref().and_then(ConnectError::login) {
+            let failure: Option<&ConnectError> = source.downcast_ref();
+            let is_silent = failure.is_some_and(ConnectError::is_silence);
+            match failure.and_then(ConnectError::login) {
                 Some((login, cause)) => {
-                    Unusable { login: Some(login.to_owned()), cause: chain(cause) }
+                    Unusable { login: Some(login.to_owned()), cause: chain(cause), is_silent }
                 }
-                None => chain(&**source).into(),
+                None => Unusable { login: None, cause: chain(&**source), is_silent },
             }
         }
         HostError::Failed { call, reason, .. } | HostError::Damaged { call, reason, .. } => {

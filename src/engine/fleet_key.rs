@@ -48,6 +48,14 @@ impl FleetKey {
         }
     }
 
+    /// Returns the name of a current or former host.
+    pub fn name(&self) -> Option<&Name> {
+        match &self.kind {
+            Kind::Current(name) | Kind::Former(name) => Some(name),
+            Kind::Labelled => None,
+        }
+    }
+
     /// Returns true if the host is no longer configured.
     pub fn is_former(&self) -> bool {
         matches!(self.kind, Kind::Former(_))

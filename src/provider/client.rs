@@ -19,6 +19,7 @@ use super::planned_restores::PlannedRestores;
 use super::protected_objects::ProtectedObjects;
 use super::reader::{Environment, ObjectReader};
 use super::recent_checks::RecentChecks;
+use super::reported_facts::ReportedFacts;
 use super::settings::Settings;
 use super::tunnels::Tunnels;
 use super::unresolved::{Named, Unknown, Unresolved};
@@ -40,6 +41,8 @@ pub struct Client {
     pub(crate) restores: PlannedRestores,
     /// The refreshed objects that have `deletion_protection`.
     pub(crate) protected: ProtectedObjects,
+    /// The facts about hosts that a resource has reported so far.
+    pub(crate) reported: ReportedFacts,
     /// The open tunnels to API servers.
     pub(crate) tunnels: Tunnels,
     dns: Result<Option<Rfc2136>, Unresolved>,
@@ -72,6 +75,7 @@ impl Client {
             checks: RecentChecks::default(),
             restores: PlannedRestores::default(),
             protected: ProtectedObjects::default(),
+            reported: ReportedFacts::default(),
             tunnels: Tunnels::default(),
             artifacts: Artifacts::read(&settings.artifacts, environment, &mut reported),
             dns: Rfc2136::read(&settings.dns, environment, &mut reported),

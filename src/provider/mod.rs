@@ -16,6 +16,7 @@ pub(crate) mod planned_restores;
 pub(crate) mod protected_objects;
 mod reader;
 pub(crate) mod recent_checks;
+pub(crate) mod reported_facts;
 mod saved_login;
 mod settings;
 #[cfg(test)]

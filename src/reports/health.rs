@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::engine::FleetKey;
 use crate::provider::REQUIRE_HEALTHY;
+use crate::provider::reported_facts::{Fact, HostLabel, ReportedFacts};
 
 /// Timeout for a health check outside a refresh. The slowest check watches a unit for 8 s and then probes it for 10 s.
 const LIMIT: Duration = Duration::from_secs(25);
@@ -31,6 +32,8 @@ pub(crate) struct Refreshed {
     pub(crate) explained: BTreeSet<String>,
     /// Drift by host that is reported only if the health check finds no cause on that host.
     pub(crate) symptoms: BTreeMap<String, String>,
+    /// The hosts that have missed a change of the address to which they connect.
+    pub(crate) lagging: Vec<String>,
 }
 
 /// Returns the deadline of a health check during a refresh. It leaves a tenth of the time unused, because a refresh that times out
@@ -45,13 +48,15 @@ pub(crate) fn soon() -> Instant {
 }
 
 /// Returns the findings that an apply can repair, and warnings for the rest. `object` names the resource in the titles, as in
-/// `etcd cluster "prod"`.
+/// `etcd cluster "prod"`. The warnings leave out the hosts that are in `reported`.
 pub(crate) fn report(
     object: &str,
     refreshed: Refreshed,
     mut health: Health,
+    reported: &ReportedFacts,
 ) -> (Findings, Diagnostics) {
-    let Refreshed { drift, warnings, mut unchecked, explained, mut symptoms } = refreshed;
+    let Refreshed { drift, warnings, mut unchecked, explained, mut symptoms, lagging } = refreshed;
+    health.note_missed_change(&lagging);
     let mut drift = Findings(drift);
     // No apply repairs a host that is out of service, and the health check has reported that once.
     for host in health.out_of_service() {
@@ -88,8 +93,26 @@ pub(crate) fn report(
         unchecked.into_iter().map(|(host, reason)| (host.to_string(), Err(reason))).collect();
     // The refresh of etcd reports each alarm together with its repair.
     (health.alarms, health.exhausted) = (Vec::new(), None);
+    omit_reported_hosts(&mut health, reported);
     let causes = diagnose(&[Layer { health: &health, lacks_api: false }]).causes;
     (drift, titled(object, causes.iter().map(warning).chain(warnings)))
+}
+
+/// Removes the hosts that another resource has reported, and the failed connections to those that do not answer. Notes the other hosts
+/// as reported.
+fn omit_reported_hosts(health: &mut Health, reported: &ReportedFacts) {
+    health.problems.retain(|problem| match &problem.fault {
+        Fault::Unreached { peer, .. } => !reported.has(&Fact::Silent(peer.address.ip())),
+        _ => true,
+    });
+    let addresses = &health.topology.addresses;
+    health.hosts.retain(|host, checked| {
+        let Err(reason) = checked else { return true };
+        if let Some(address) = addresses.get(host).filter(|_| reason.is_silent) {
+            reported.is_new(Fact::Silent(*address));
+        }
+        reported.is_new(Fact::Unchecked(HostLabel::new(host, reason)))
+    });
 }
 
 /// Says when the warnings of a refresh were true. Terraform prints them at the end of an apply, which may have repaired their causes.
@@ -214,7 +237,8 @@ mod tests {
             problems: problems.iter().map(|it| Problem::new(it.0, UNIT, it.1.clone())).collect(),
             ..Health::default()
         };
-        let (drift, warnings) = report("etcd cluster \"prod\"", refreshed, health);
+        let (drift, warnings) =
+            report("etcd cluster \"prod\"", refreshed, health, &ReportedFacts::default());
         (drift.lines(), warnings.iter().map(|it| it.summary().to_owned()).collect())
     }
 
@@ -264,6 +288,34 @@ mod tests {
         assert!(
             drift.is_empty() && titles[0].ends_with("a cannot be checked"),
             "{drift:?} {titles:?}"
+        );
+    }
+
+    #[test]
+    fn reports_dead_host_for_first_resource_only() {
+        use planner::health::{Evidence, Peer};
+
+        let (reported, address) =
+            (ReportedFacts::default(), std::net::SocketAddr::from(([10, 0, 0, 11], 6443)));
+        let titles = |is_own_host: bool, other: Option<Fault>| {
+            let peer = Peer { role: "backend", name: "a".to_owned(), address };
+            let unreached =
+                Fault::Unreached { peer, detail: String::new(), evidence: Evidence::NoAnswer };
+            let problems =
+                [unreached].into_iter().chain(other).map(|it| Problem::new("b", "x", it)).collect();
+            let mut health = Health { problems, ..Health::default() };
+            if is_own_host {
+                health.hosts.insert("a".to_owned(), Err(Unusable::silent("no answer")));
+                health.topology.addresses.insert("a".to_owned(), address.ip());
+            }
+            let (_, warnings) = report("it", Refreshed::default(), health, &reported);
+            warnings.iter().map(|it| it.summary().to_owned()).collect::<Vec<_>>()
+        };
+        assert_eq!(titles(true, None), ["it: a cannot be checked: the host is down or cut off"]);
+        assert_eq!(titles(true, None), [""; 0]);
+        assert_eq!(
+            titles(false, Some(Fault::VrrpFault)),
+            ["it: x on b cannot take over the virtual IP"]
         );
     }
 

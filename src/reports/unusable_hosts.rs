@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 
 use host::HostError;
 use planner::health::{CommonCause, Unusable};
+use planner::name::Name;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 
+use crate::engine::FleetKey;
 use crate::engine::stated_causes;
+use crate::provider::reported_facts::{Fact, HostLabel, ReportedFacts};
 
 /// The failures of hosts, by the words that a message uses for the host.
 pub(crate) type UnusableHosts = BTreeMap<String, Unusable>;
@@ -21,9 +24,31 @@ pub(crate) fn warnings<'a>(
     CommonCause::group(failures).into_iter().map(warning)
 }
 
-/// Returns the warnings for the hosts without which a run has finished. `object` names the resource, as in `etcd cluster "prod"`.
-pub(crate) fn skipped(object: &str, failures: &UnusableHosts) -> Diagnostics {
-    warnings(failures, |hosts| format!("{object}: the apply could not use {hosts}")).collect()
+/// Returns the warnings for the hosts without which a run has finished, unless another resource has reported them. `object` names the
+/// resource, as in `etcd cluster "prod"`. `leaving` has the hosts that the run was to clean up.
+pub(crate) fn skipped<'a>(
+    object: &str,
+    failures: &UnusableHosts,
+    leaving: impl Iterator<Item = &'a FleetKey>,
+    reported: &ReportedFacts,
+) -> Diagnostics {
+    let (mut staying, mut left) = (failures.clone(), UnusableHosts::new());
+    for key in leaving {
+        let name = key.name().map_or(key.as_str(), Name::as_str);
+        left.extend(staying.remove(&key.in_words()).map(|reason| (name.to_owned(), reason)));
+    }
+    staying.retain(|host, reason| reported.is_new(Fact::Skipped(HostLabel::new(host, reason))));
+    left.retain(|host, reason| reported.is_new(Fact::Uncleaned(HostLabel::new(host, reason))));
+    let staying = warnings(&staying, |hosts| format!("{object}: the apply could not use {hosts}"))
+        .map(|it| {
+            it.hint(
+                "Any change for such a host is still to be made. Apply again when it can be used.",
+            )
+        });
+    let left = warnings(&left, |hosts| format!("The machine of {hosts} was not cleaned up")).map(|it| {
+        it.hint("It has left the cluster, but still has the services, data and private keys that the provider has put there. Wipe it before it runs again.")
+    });
+    staying.chain(left).collect()
 }
 
 /// Appends the causes to the error of a run, except for the cause of `stated`, the host error that the message already shows.

@@ -1,5 +1,6 @@
 //! A minimal stand-in for Terraform that refreshes, plans and applies one resource, and stores its state.
 
+mod advice;
 mod comparison;
 mod planned_steps;
 mod scenario;

@@ -52,6 +52,18 @@ impl ConnectError {
         matches!(self, Self::NoAnswer(_) | Self::Closed(_))
     }
 
+    /// Returns true if nothing shows that the machine runs. A machine that refuses the connection does.
+    pub fn is_silence(&self) -> bool {
+        let mut causes =
+            std::iter::successors(Some(self as &(dyn Error + 'static)), |it| (*it).source());
+        let is_refusal = |cause: &(dyn Error + 'static)| {
+            cause
+                .downcast_ref::<std::io::Error>()
+                .is_some_and(|it| it.kind() == std::io::ErrorKind::ConnectionRefused)
+        };
+        matches!(self, Self::NoAnswer(_)) && !causes.any(is_refusal)
+    }
+
     /// Splits an SSH error into the login that failed, such as `ops@10.0.0.11`, and the failure. Returns `None` for other errors.
     pub fn login(&self) -> Option<(&str, &(dyn Error + 'static))> {
         let (Self::NoAnswer(cause)

@@ -124,7 +124,11 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
 
 impl Drain {
     fn policy(&self) -> DrainPolicy {
-        DrainPolicy { timeout: self.drain_timeout, force: self.force_drain }
+        DrainPolicy {
+            timeout: self.drain_timeout,
+            force: self.force_drain,
+            options: planner::node_pool::eviction::Options::Flags,
+        }
     }
 }
 

@@ -148,6 +148,7 @@ async fn check_layer<'a>(knowledge: &Knowledge, known: &'a Known, all: &[Known])
     };
     let (mut health, api) =
         tokio::join!(layer.check(&fleet, soon()), probe_endpoints(known, &layer, &fleet));
+    health.note_missed_change(&known.lagging);
     health.topology.zones =
         known.zones().0.into_iter().filter_map(|(host, zone)| Some((host, zone?))).collect();
     let is_own_pool =

@@ -382,7 +382,7 @@ mod tests {
         ];
         etcd.advisories.push(Advisory::NoBackup);
         let servers = Health {
-            hosts: [("c".to_owned(), Err("timed out".into()))].into(),
+            hosts: [("c".to_owned(), Err(planner::health::Unusable::silent("timed out")))].into(),
             ..Health::default()
         };
         let pool = Health { tolerated_failures: 1, ..health(&["a", "w1"], &["a", "w1"]) };

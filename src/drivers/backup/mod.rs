@@ -17,6 +17,7 @@ use planner::name::Name;
 use planner::trial::{Check, Outcome, Outcomes, Report};
 
 pub(super) use self::checks::health::check;
+pub use self::checks::health::is_on_own_disk;
 pub use self::layout::{Destination, HostLayout, RunConfig};
 pub(super) use self::layout::{SETTINGS, settings_path, unit};
 pub use self::observe::HostObservation;

@@ -78,7 +78,7 @@ where
         let result = match answer {
             Some(answer) => answer.unwrap_or_else(|error| Err(unusable(&error))),
             None if is_slow => Err(TOO_SLOW.into()),
-            None => Err("the check did not finish within `timeouts.read`".into()),
+            None => Err(Unusable::silent("the check did not finish within `timeouts.read`")),
         };
         HostCheck { name, result, is_slow }
     };

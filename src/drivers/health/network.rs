@@ -8,6 +8,7 @@ use host::messages::dialled::Outcome;
 use host::messages::{CheckNetworkRequest, Dialled};
 use host::{Host, HostError};
 use planner::control_plane::Endpoint;
+use planner::health::Evidence;
 use planner::health::{Fault, Peer};
 
 /// Connection timeout. The kernel sends the first SYN at once and retransmits it twice within this time.
@@ -96,6 +97,7 @@ impl Links {
         let fault = |(name, (address, it)): (&String, &(SocketAddr, Dialled))| Fault::Unreached {
             peer: Peer { role: "the etcd member", name: name.clone(), address: *address },
             detail: detail(it),
+            evidence: evidence(it),
         };
         broken.map(fault).collect()
     }
@@ -109,7 +111,13 @@ pub(in crate::drivers) async fn reach(
 ) -> Result<Option<Fault>, HostError> {
     let targets = match locate(host, server).await? {
         Ok(targets) => targets.iter().map(ToString::to_string).collect(),
-        Err(detail) => return Ok(Some(Fault::CutOff { from: dependency.to_owned(), detail })),
+        Err(detail) => {
+            return Ok(Some(Fault::CutOff {
+                from: dependency.to_owned(),
+                detail,
+                evidence: Evidence::UnknownName,
+            }));
+        }
     };
     let (reply, _) = host.check_network(CheckNetworkRequest { targets, ..limited() }).await?;
     let failed = reply.dialled.first().filter(|_| !reply.dialled.iter().any(is_open));
@@ -168,7 +176,15 @@ fn is_open(dialled: &Dialled) -> bool {
 }
 
 fn cut_off(dependency: &str, dialled: &Dialled) -> Fault {
-    Fault::CutOff { from: dependency.to_owned(), detail: detail(dialled) }
+    Fault::CutOff {
+        from: dependency.to_owned(),
+        detail: detail(dialled),
+        evidence: evidence(dialled),
+    }
+}
+
+fn evidence(failed: &Dialled) -> Evidence {
+    if failed.outcome() == Outcome::Refused { Evidence::Refused } else { Evidence::NoAnswer }
 }
 
 fn detail(dialled: &Dialled) -> String {

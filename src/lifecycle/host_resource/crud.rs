@@ -23,9 +23,11 @@ use super::{
 };
 use crate::drivers::random_id;
 use crate::drivers::trial::Trial;
+use crate::engine::FleetKey;
 use crate::engine::Stopped;
 use crate::lifecycle::fleet::{untested_connection_warning, update_host_records};
 use crate::lifecycle::import::{HostResourceIdentity, import_command};
+use crate::provider::host_key_pins::Locations;
 use crate::provider::{Client, Ha};
 use crate::reports::explain::explain;
 use crate::reports::health::{excuse_disks, not_refreshed, stays_down, still_down, without_effect};
@@ -77,13 +79,19 @@ impl<R: HostResource> Resource for OnHosts<R> {
             found.extend(R::preview(client, change, context).await);
         }
         let prior = change.prior.as_ref().map(|it| &it.state);
-        if is_edited(prior, &change.planned) {
-            found.extend(forecast::of_zones::<R>(&change.planned));
+        let zones = forecast::of_zones::<R>(&change.planned);
+        if zones != prior.and_then(forecast::of_zones::<R>) {
+            found.extend(zones);
         }
         if prior.is_none() {
             R::common(&mut change.private).needed_hosts =
                 replacement::needed_hosts::<R>(&change.planned);
-            found.extend(forecast::of_protected_object::<R>(client, &change.planned));
+            let protected = forecast::of_protected_object::<R>(client, &change.planned);
+            let existing = || {
+                forecast::of_existing_object::<R>(client, &change.planned)
+                    .filter(|_| !context.is_replacement())
+            };
+            found.extend(protected.or_else(existing));
         }
         if context.is_replacement() && !found.has_errors() {
             found.extend(Box::pin(replacement::check_plan::<R>(client, &change.planned)).await);
@@ -147,7 +155,12 @@ impl<R: HostResource> Resource for OnHosts<R> {
         update_inventory::<R>(client, &run_result.id, &state, &run_result.shown);
         let private = R::private_state(&run_result, wanted.private, &[&state]);
         let mut diags = run_result.warnings;
-        diags.extend(skipped(&display_name::<R>(&state), &run_result.unusable));
+        diags.extend(skipped(
+            &display_name::<R>(&state),
+            &run_result.unusable,
+            former(&run_result.locations),
+            &client.reported,
+        ));
         Created::Made(Applied { state, private, diags })
     }
 
@@ -231,7 +244,12 @@ impl<R: HostResource> Resource for OnHosts<R> {
         health.problems.retain(|problem| !run_result.unusable.contains_key(&problem.host));
         let (mut diags, unusable) = (run_result.warnings, &run_result.unusable);
         if run_result.stopped.is_none() {
-            diags.extend(skipped(&display_name::<R>(&state), unusable));
+            diags.extend(skipped(
+                &display_name::<R>(&state),
+                unusable,
+                former(&run_result.locations),
+                &client.reported,
+            ));
             diags.extend(edit.warning());
             diags.extend(excuse_disks(&display_name::<R>(&state), &mut health));
         }
@@ -292,6 +310,11 @@ impl<R: HostResource> Resource for OnHosts<R> {
         let diags = records::compare_with_others::<R>(client, &object, &record).await;
         Ok(Imported { object, diags })
     }
+}
+
+/// Lists the hosts of a run that are no longer configured.
+fn former(locations: &Locations) -> impl Iterator<Item = &FleetKey> {
+    locations.keys().filter(|key| key.is_former())
 }
 
 /// Returns the error of an update that has stopped early, or whose services do not stay up.

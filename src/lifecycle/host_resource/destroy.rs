@@ -51,7 +51,12 @@ pub(super) async fn destroy<R: HostResource>(
     if let Some(inventory) = &client.inventory {
         inventory.forget(R::NAME, &id);
     }
-    let mut diags = skipped(&display_name::<R>(&state), &run_result.unusable);
+    let mut diags = skipped(
+        &display_name::<R>(&state),
+        &run_result.unusable,
+        run_result.locations.keys(),
+        &client.reported,
+    );
     diags.extend(R::destroy_warnings(&state, run_result.observed.as_ref()));
     Deleted::Gone(diags)
 }

@@ -1,6 +1,5 @@
 //! Errors and warnings that all resources on hosts share.
 
-use std::fmt;
 use std::time::Duration;
 
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
@@ -10,6 +9,9 @@ use tfplugin::value::{Datum, Value};
 
 use super::HostResource;
 use crate::provider::Unresolved;
+
+/// The advice for a plan that destroys or creates a resource only because its address has changed. The provider never sees addresses.
+pub(super) const IF_RENAMED: &str = "If you have renamed the resource or its module, or changed its `count` or `for_each`, add a `moved` block from the old address to the new one.";
 
 /// Returns an error if `deletion_protection` forbids destroying the resource.
 pub(crate) fn protects<R: HostResource>(state: &R::Model) -> Diagnostics {
@@ -21,7 +23,8 @@ pub(crate) fn protects<R: HostResource>(state: &R::Model) -> Diagnostics {
         format!("`deletion_protection` is enabled. If the resource were destroyed, {consequence}.");
     Diagnostic::error(format!("The {} is protected from deletion", R::DISPLAY_NAME), detail)
         .at(Path::root("deletion_protection"))
-        .hint("Set `deletion_protection = false` and apply, then destroy again.")
+        .hint(IF_RENAMED)
+        .hint("Only if you do want to destroy it, set `deletion_protection = false` and apply, then destroy again.")
         .into()
 }
 
@@ -43,17 +46,6 @@ pub(crate) fn unknown<R: HostResource>() -> Unresolved {
     let error =
         Diagnostic::error(format!("The {} depends on an unknown value", R::DISPLAY_NAME), detail);
     Unresolved::Invalid(error.hint("First apply the resources that it depends on, with `-target`."))
-}
-
-/// Returns a warning for each unreachable host that a destroy could not clean up.
-pub(crate) fn uncleaned_host_warnings<R: HostResource>(
-    lost: impl Iterator<Item = impl fmt::Display>,
-) -> impl Iterator<Item = Diagnostic> {
-    lost.map(|it| {
-        let summary = format!("An unreachable host of the {} was not cleaned up", R::DISPLAY_NAME);
-        Diagnostic::warning(summary, format!("{it}."))
-            .hint("If that machine comes back, wipe it before using it again.")
-    })
 }
 
 /// Returns an error if `timeouts.create` is below one second, which usually means that `ms` was written for minutes. The timeout is

@@ -5,16 +5,21 @@
 
 use std::collections::BTreeSet;
 
+use planner::Step;
 use planner::health::{About, Findings};
 use planner::name::List;
+use tfplugin::api::Planning;
 use tfplugin::diagnostics::Diagnostic;
 
+use super::diagnostics::IF_RENAMED;
 use super::instances::lost_hosts;
 use super::refresh::display_name;
-use super::{CommonPrivate, HostResource, protects};
+use super::{CommonPrivate, HostResource, OnHosts, protects};
 use crate::provider::Client;
 use crate::provider::host_key_pins::location_of;
+use crate::provider::inventory::Known;
 use crate::provider::protected_objects::Placement;
+use crate::provider::reported_facts::Fact;
 use crate::reports::zones;
 
 /// The end of the title of each warning.
@@ -110,12 +115,66 @@ pub(super) fn of_protected_object<R: HostResource>(
 }
 
 pub(crate) fn protected_object_warning(object: &str) -> Diagnostic {
-    let detail = "This plan replaces the resource, for example because it is tainted, but `deletion_protection` is enabled. \
-        The provider will refuse to destroy the resource.";
-    Diagnostic::warning(format!("{object}: {EXPECTED_FAILURE}"), detail).hint(
-        "Run `terraform untaint` for this resource. If you do want to replace it, then set `deletion_protection = false`, \
-         apply, and replace it in another apply.",
+    let detail = "This plan creates a resource that exists and has `deletion_protection`. The provider will refuse to destroy the \
+        existing one.";
+    Diagnostic::warning(format!("{object}: {EXPECTED_FAILURE}"), detail).hint(IF_RENAMED).hint(
+        "If it is tainted, run `terraform untaint`. If you do want to replace it, then set `deletion_protection = false`, apply, and \
+        replace it in another apply.",
     )
+}
+
+/// Returns the warning for the creation of an etcd cluster or a control plane that this machine knows on the same hosts.
+pub(super) fn of_existing_object<R: HostResource>(
+    client: &Client,
+    planned: &R::Model,
+) -> Option<Diagnostic> {
+    R::DESTROY_CONSEQUENCE?;
+    let name = R::name(planned).into_known()?;
+    let addresses: Vec<_> =
+        R::hosts(planned).filter_map(|it| it.host.known()?.address.known()).collect();
+    let is_same = |known: &Known| {
+        let shares_host =
+            known.hosts().any(|(_, address)| addresses.iter().any(|it| *it == address));
+        known.resource == R::NAME && known.name() == name && shares_host
+    };
+    let exists = client.inventory.as_ref()?.all().ok()?.iter().any(is_same);
+    (exists && client.reported.is_new(Fact::Exists(name)))
+        .then(|| existing_object_warning(&display_name::<R>(planned)))
+}
+
+pub(crate) fn existing_object_warning(object: &str) -> Diagnostic {
+    let detail =
+        "This plan creates the cluster, but this machine has seen one of that name on these hosts.";
+    Diagnostic::warning(format!("{object} may exist already"), detail)
+        .hint(IF_RENAMED)
+        .hint("If the state is lost, import the cluster. If it no longer exists, `terraform-provider-ha forget` ends this warning.")
+}
+
+/// Changes the plan's steps for the hosts in `lost_hosts` that did not answer the refresh: they are only dropped. `is_cleanup` selects
+/// the steps that would have to run on such a host.
+pub(crate) fn spare_lost_hosts<R: HostResource, S: Step>(
+    change: &mut Planning<OnHosts<R>>,
+    steps: &[S],
+    is_cleanup: impl Fn(&S) -> bool,
+) {
+    let prior = change.prior.as_ref().map(|it| &it.state);
+    let lost =
+        &lost_hosts::<R>(prior, &change.planned) & &R::common(&mut change.private).unreachable;
+    let mut dropped = BTreeSet::new();
+    for step in steps
+        .iter()
+        .filter(|it| is_cleanup(it) && it.hosts().iter().all(|host| lost.contains(*host)))
+    {
+        let Some(position) = change.steps.iter().position(|line| *line == step.to_string()) else {
+            continue;
+        };
+        if dropped.insert(step.hosts()) {
+            change.steps[position] =
+                format!("drop {} without a clean-up: the machine is lost", List(&step.hosts()));
+        } else {
+            change.steps.remove(position);
+        }
+    }
 }
 
 fn placements<R: HostResource>(model: &R::Model) -> BTreeSet<Placement> {

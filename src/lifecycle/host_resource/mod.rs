@@ -35,9 +35,7 @@ use tokio::time::Instant;
 pub(crate) use self::crud::OnHosts;
 #[cfg(test)]
 pub(crate) use self::crud::alternative;
-pub(crate) use self::diagnostics::{
-    check_create_timeout, known, protects, uncleaned_host_warnings, unknown,
-};
+pub(crate) use self::diagnostics::{check_create_timeout, known, protects, unknown};
 use self::instances::new_machines;
 pub(crate) use self::instances::possibly_replaced_hosts;
 pub(crate) use self::private::CommonPrivate;

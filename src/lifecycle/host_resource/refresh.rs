@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::provider::reported_facts::ReportedFacts;
 use crate::reports::health::dated;
 use planner::health::{Fault, Health};
 use planner::zones::Asset;
@@ -56,7 +57,10 @@ pub(super) async fn refresh<R: HostResource>(
             R::common(&mut private).unreachable =
                 refreshed.unchecked.keys().map(FleetKey::to_string).collect();
             R::common(&mut private).suspended = health.out_of_service();
-            let (findings, warnings) = report(&object, refreshed, health);
+            // A pipeline's check must fail for each resource that has a fault.
+            let unshared = ReportedFacts::default();
+            let reported = if client.requires_health { &unshared } else { &client.reported };
+            let (findings, warnings) = report(&object, refreshed, health, reported);
             *R::drift(&mut state) = Value::Known(findings.lines());
             if findings.is_empty() && R::common(&mut private).unreachable.is_empty() {
                 R::common(&mut private).previous_settings = None;

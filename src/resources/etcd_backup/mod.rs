@@ -15,7 +15,6 @@ use formats::backup::{DirectoryFault, ObjectStore};
 use serde::{Deserialize, Serialize};
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
-use tfplugin::value::Value;
 use tokio::time::{Instant, timeout_at};
 
 use self::model::EtcdBackupModel;
@@ -101,22 +100,15 @@ fn temporary_keys_warning(
     })
 }
 
-/// Warns that snapshots in a directory are lost with the hosts. Warns only when `directory` is first set or changed.
-fn local_only_warning(
-    prior: Option<&EtcdBackupModel>,
-    planned: &EtcdBackupModel,
-) -> Option<Diagnostic> {
-    let directory = planned.directory.known()?;
-    let is_reported = prior.is_some_and(|it| it.directory.known() == Some(directory));
-    (!is_reported).then(|| {
-        let detail = format!("{directory} is on the hosts of the cluster, and is lost with them.");
-        let hint = if planned.every_member == Value::Known(true) {
-            "Copy the snapshots elsewhere."
-        } else {
-            "Mount the directory from another machine. Or copy the snapshots elsewhere, and set `every_member = true`, so that no host has the only copy."
-        };
-        Diagnostic::warning("Snapshots are stored on the hosts of the cluster only", detail)
-            .at(Path::root("directory"))
-            .hint(hint)
-    })
+/// Returns the warning that snapshots in a directory are lost with the hosts.
+pub(crate) fn local_only_warning(directory: &str, every_member: bool) -> Diagnostic {
+    let detail = format!("{directory} is on the hosts of the cluster, and is lost with them.");
+    let hint = if every_member {
+        "Copy the snapshots elsewhere."
+    } else {
+        "Mount the directory from another machine. Or copy the snapshots elsewhere, and set `every_member = true`, so that no host has the only copy."
+    };
+    Diagnostic::warning("Snapshots are stored on the hosts of the cluster only", detail)
+        .at(Path::root("directory"))
+        .hint(hint)
 }

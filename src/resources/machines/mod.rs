@@ -208,7 +208,11 @@ async fn take_out(
         }
         machines.push(Departure {
             host: key.clone(),
-            drain: DrainPolicy { timeout: going.drain_timeout, force: going.forces_drain },
+            drain: DrainPolicy {
+                timeout: going.drain_timeout,
+                force: going.forces_drain,
+                ..DrainPolicy::default()
+            },
             is_lost: going.is_lost,
             instance: host.instance_id.known().cloned(),
             node: machine.pool.as_ref().map(|_| machine.name.clone()),

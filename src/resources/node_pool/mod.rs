@@ -1,6 +1,6 @@
 //! The `ha_node_pool` resource: kubelets on hosts, and the Kubernetes objects that they need.
 
-mod lifecycle;
+pub(crate) mod lifecycle;
 mod model;
 mod plan;
 mod spec;

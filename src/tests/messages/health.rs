@@ -2,11 +2,13 @@
 
 use std::net::IpAddr;
 
+use crate::provider::reported_facts::ReportedFacts;
 use crate::reports::health::dated;
 use formats::backup::DirectoryFault;
 use planner::etcd::{HealthIssue, Obstacle, Refusal};
 use planner::health::clocks::{Offset, check_for_certificates};
 use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Peer, Problem};
+use planner::health::{Evidence, Unusable};
 use planner::node_pool::sysctl::{self, Overridden};
 use planner::undecryptable::UndecryptableSecret;
 use rcgen::{CertificateParams, DnType, KeyPair, date_time_ymd};
@@ -15,7 +17,8 @@ use tfplugin::diagnostics::Diagnostics;
 use super::{listed, s};
 use crate::drivers::etcd::PlannedSnapshot;
 use crate::lifecycle::host_resource::forecast::{
-    destroy_error, failure_warning, obstacles_error, protected_object_warning,
+    destroy_error, existing_object_warning, failure_warning, obstacles_error,
+    protected_object_warning,
 };
 use crate::reports::health::{
     Refreshed, advice, not_refreshed, report, stays_down, still_down, unhealthy, without_effect,
@@ -30,19 +33,52 @@ pub(super) fn undecryptable() -> UndecryptableSecret {
     UndecryptableSecret::named_in(r#"unable to transform key "/registry/secrets/shop/db""#).unwrap()
 }
 
-pub(super) fn all() -> Vec<String> {
+/// Returns a sample of each fault.
+fn problems() -> Vec<Problem> {
     let address = [10, 0, 0, 100].into();
     let peer =
         Peer { role: "the etcd member", name: s("b"), address: ([10, 0, 0, 12], 2380).into() };
-    let cut_off = Fault::Unreached { peer, detail: s("10.0.0.12:2380: timed out") };
+    let cut_off = Fault::Unreached {
+        peer,
+        detail: s("10.0.0.12:2380: timed out"),
+        evidence: Evidence::NoAnswer,
+    };
     let unresolved = Fault::CutOff {
         from: s("the object store"),
         detail: s("s3.example.test cannot be resolved: Name or service not known"),
+        evidence: Evidence::UnknownName,
     };
+    let failed =
+        |from, detail, evidence| Fault::CutOff { from: s(from), detail: s(detail), evidence };
     let hangs = s("the file system of /srv/etcd gave no answer in 10s");
     let faults = [
         ("etcd", Fault::Stopped),
         ("etcd", Fault::RestartLoop),
+        ("haproxy", failed("any backend", "10.0.0.11:6443: L6RSP", Evidence::FailedCheck)),
+        (
+            "nginx",
+            failed("any backend", "10.0.0.11:6443: DOWN; connection refused", Evidence::Refused),
+        ),
+        (
+            "kubelet",
+            failed(
+                "the Kubernetes API endpoint",
+                "10.0.0.100:6443: timed out",
+                Evidence::MissedChange,
+            ),
+        ),
+        (
+            "kube-scheduler",
+            failed(
+                "the API server of its node",
+                "it gets no request authorised there",
+                Evidence::Unexplained,
+            ),
+        ),
+        (
+            "etcd-backup",
+            Fault::FailedSnapshot(s("cannot write /srv/etcd: No space left on device")),
+        ),
         ("etcd", Fault::Frozen),
         ("etcd", Fault::Disabled),
         ("etcd", Fault::NoAnswer),
@@ -84,6 +120,11 @@ pub(super) fn all() -> Vec<String> {
         .map(|(it, fault)| Problem::new("c", &format!("{it}.service"), fault))
         .collect();
     problems[1].log = Some(s("walpb: crc mismatch"));
+    problems
+}
+
+pub(super) fn all() -> Vec<String> {
+    let (problems, address) = (problems(), IpAddr::from([10, 0, 0, 100]));
     let looping = Health { problems: vec![problems[1].clone()], ..Health::default() };
     let advisories = vec![
         Advisory::Clock(s("c"), Offset(-7_200_000_000)),
@@ -103,12 +144,12 @@ pub(super) fn all() -> Vec<String> {
     let clocks = advice(OBJECT, &health);
 
     let refreshed = Refreshed { warnings: damaged(), ..Refreshed::default() };
-    let (drift, mut found) = report(OBJECT, refreshed, health);
+    let (drift, mut found) = report(OBJECT, refreshed, health, &ReportedFacts::default());
     found.extend(unhealthy(OBJECT, &drift.lines(), &Diagnostics::new()).unwrap());
     found.push(without_effect(stays_down(OBJECT, still_down(&looping).unwrap()), "start b"));
     found.push(not_refreshed(OBJECT));
     found.push(unlisted_directory("/srv/etcd", "no answer within `timeouts.read`"));
-    found.push(protected_object_warning(OBJECT));
+    found.extend([protected_object_warning(OBJECT), existing_object_warning(OBJECT)]);
     found.extend(doomed_sources());
     found.extend(clocks.into_iter().chain(unchecked_hosts()));
     let errors = [
@@ -125,7 +166,11 @@ pub(super) fn all() -> Vec<String> {
 fn unchecked_hosts() -> Diagnostics {
     let address = |last: u8| IpAddr::from([10, 0, 0, last]);
     let peer = Peer { role: "the etcd member", name: s("a"), address: (address(11), 2380).into() };
-    let fault = Fault::Unreached { peer, detail: s("10.0.0.11:2380: timed out") };
+    let fault = Fault::Unreached {
+        peer,
+        detail: s("10.0.0.11:2380: timed out"),
+        evidence: Evidence::NoAnswer,
+    };
     let mut health =
         Health { problems: vec![Problem::new("d", "etcd.service", fault)], ..Health::default() };
     health.topology.addresses = [(s("a"), address(11)), (s("b"), address(12))].into();
@@ -135,8 +180,18 @@ fn unchecked_hosts() -> Diagnostics {
         ("b", "the key was rejected"),
         ("c", "sudo asks for a password"),
     ];
-    let unchecked = unchecked.map(|(host, cause)| (host.into(), cause.into())).into();
-    dated(report(OBJECT, Refreshed { unchecked, ..Refreshed::default() }, health).1)
+    let unchecked = unchecked
+        .map(|(host, cause)| (host.into(), Unusable { is_silent: host == "a", ..cause.into() }))
+        .into();
+    dated(
+        report(
+            OBJECT,
+            Refreshed { unchecked, ..Refreshed::default() },
+            health,
+            &ReportedFacts::default(),
+        )
+        .1,
+    )
 }
 
 fn sysctl(live: &str, file: Option<&str>) -> Fault {

@@ -37,6 +37,7 @@ use crate::provider::Client;
 use crate::provider::host_key_pins::HostKeyPins;
 use crate::provider::host_model::{HostModel, target};
 use crate::provider::inventory::UnfinishedCreate;
+use crate::provider::reported_facts::ReportedFacts;
 use crate::reports::explain::explain;
 use crate::reports::network;
 use crate::reports::unusable_hosts::skipped;
@@ -108,48 +109,24 @@ pub(super) fn stops() -> Vec<String> {
         .collect();
     let denied = |login: &str| Unusable {
         login: Some(s(login)),
-        cause: s("sudo does not accept `sudo_password`"),
+        ..s("sudo does not accept the password").into()
     };
     let unusable = BTreeMap::from([
         (s("etcd-1"), denied("ops@10.0.0.11")),
         (s("etcd-2"), denied("ops@10.0.0.12")),
     ]);
     found.push(untested_connection_warning(&Stopped::StateUnknown(unreachable_error()), &unusable));
-    found.extend(skipped("etcd cluster \"prod\"", &unusable));
+    found.extend(skipped(
+        "etcd cluster \"prod\"",
+        &unusable,
+        [&"etcd-2".into()].into_iter(),
+        &ReportedFacts::default(),
+    ));
     listed(found)
 }
 
-pub(super) fn uncleaned_host_warnings() -> Vec<String> {
+pub(super) fn destroy_warnings() -> Vec<String> {
     let lost = || "etcd-2".parse().unwrap();
-    let cluster = etcd::Observed {
-        hosts: BTreeMap::from([(lost(), etcd::Host::Unreachable { last: None })]),
-        former: BTreeMap::new(),
-        known: None,
-        last_voters: BTreeSet::new(),
-        cluster: None,
-        missing_disks: BTreeMap::new(),
-        control_planes: Vec::new(),
-        evidence: planner::etcd::Evidence::default(),
-        done: etcd::Done::default(),
-    };
-    let control_plane = planner::control_plane::Observed {
-        balanced: None,
-        nodes: BTreeMap::from([(
-            "cp-2".parse().unwrap(),
-            planner::control_plane::Node::Unreachable { last: None },
-        )]),
-        former: BTreeMap::new(),
-        is_known: true,
-        data: planner::control_plane::Data::Present,
-        leaders: None,
-        cutover: None,
-        applied_minor: None,
-        has_upgrade_snapshot: false,
-        in_cluster: planner::control_plane::InCluster::default(),
-        has_admins: None,
-        recovery: None,
-        failed: BTreeMap::new(),
-    };
     let backup = backup::Observed {
         hosts: BTreeMap::from([(lost(), None)]),
         former: BTreeMap::new(),
@@ -159,11 +136,9 @@ pub(super) fn uncleaned_host_warnings() -> Vec<String> {
     };
     let stored = json!({"store": "backups", "directory": null, "on_destroy": "purge"});
     let mut found =
-        EtcdCluster::destroy_warnings(&etcd_cluster::tests::applied(&json!({})).0, Some(&cluster));
-    found.extend(ControlPlane::destroy_warnings(
-        &control_plane::tests::applied(&json!({})).0,
-        Some(&control_plane),
-    ));
+        EtcdCluster::destroy_warnings(&etcd_cluster::tests::applied(&json!({})).0, None);
+    found
+        .extend(ControlPlane::destroy_warnings(&control_plane::tests::applied(&json!({})).0, None));
     found.extend(EtcdBackup::destroy_warnings(
         &etcd_backup::tests::applied(&stored, &[]).0,
         Some(&backup),
@@ -228,8 +203,6 @@ pub(super) fn warnings() -> Vec<String> {
     let version = |it: &str| -> etcd::Version { it.parse().unwrap() };
     let newer = H::Newer { name: member(), found: version("3.7.1"), specified: version("3.5.35") };
     let members = [
-        W::NoAnswer(member()),
-        W::LeftBehind(member()),
         W::EvenSize(4),
         W::Shrinks { from: 3 },
         W::Pauses(2),
@@ -243,7 +216,7 @@ pub(super) fn warnings() -> Vec<String> {
         H::UnmanagedVoter(s("etcd-9 (https://10.0.0.19:2380)")),
         newer,
     ];
-    let nodes = [K::NoAnswer(node()), K::LeftBehind(node()), K::Pauses(node()), K::NoReadyz];
+    let nodes = [K::Pauses(node()), K::NoReadyz];
     let on = |it: &str| vec![s(it)];
     let name = Difference::Name {
         name: s("api.example.test"),

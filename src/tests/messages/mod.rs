@@ -63,7 +63,7 @@ fn lists_every_message() {
         chapter("An apply or destroy that failed", hosts::runs()),
         chapter("Reasons for a failed apply", async { hosts::stops() }),
         chapter("Changes that are refused or undone", async { changes::all() }),
-        chapter("After a destroy", async { hosts::uncleaned_host_warnings() }),
+        chapter("After a destroy", async { hosts::destroy_warnings() }),
         chapter("Unreachable hosts", hosts::unreachable()),
         chapter("Warnings of a plan and of an apply", async { hosts::warnings() }),
         chapter("Health of services", async { health::all() }),

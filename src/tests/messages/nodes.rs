@@ -4,6 +4,7 @@ use host::HostError;
 use planner::control_plane::Version;
 use planner::maintenance::Unhealthy;
 use planner::node_pool::eviction::Blocker;
+use planner::node_pool::eviction::Options;
 use planner::node_pool::kernel::MissingModules;
 use planner::node_pool::software::Family;
 use planner::node_pool::{Obstacle, QuantityError, Refusal};
@@ -157,6 +158,13 @@ fn failed_applies() -> Vec<Diagnostic> {
     }));
     let (title, detail) = missing_image_warning(&["w1"], "failed to get sandbox image");
     found.push(Diagnostic::warning(title, detail));
+    found.push(crate::resources::node_pool::lifecycle::refresh::no_api_warning(
+        "a, b: its API server is not ready",
+    ));
+    let mut pod = planner::kubernetes::Pod::default();
+    (pod.metadata.namespace, pod.metadata.name) = (s("shop"), s("web-1"));
+    let budget = "Cannot evict pod as it would violate the pod's disruption budget. The disruption budget web needs 2 healthy pods and has 2 currently";
+    let refusals = [(pod.title(), s(budget))].into();
     let blockers = [
         Blocker::NoController,
         Blocker::Stopped,
@@ -168,7 +176,10 @@ fn failed_applies() -> Vec<Diagnostic> {
         let source = HostError::Failed {
             host: "kubernetes-prod".parse().unwrap(),
             call: s("evict shop/web-1 from w1"),
-            reason: format!("{it}. The node stays cordoned"),
+            reason: format!(
+                "{}. The node stays cordoned",
+                it.explain(&[&pod], &refusals, Options::Attributes)
+            ),
         };
         explain(
             "The update of the node pool did not complete",

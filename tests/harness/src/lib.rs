@@ -39,6 +39,7 @@ pub mod release;
 pub mod run;
 pub mod small_disk;
 pub mod spare_disk;
+pub mod transcript;
 pub mod versions;
 pub mod workspace;
 

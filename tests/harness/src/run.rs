@@ -104,6 +104,11 @@ impl Run {
         self
     }
 
+    /// Returns stdout.
+    pub fn stdout_text(&self) -> String {
+        String::from_utf8_lossy(&self.stdout).into_owned()
+    }
+
     /// Parses stdout as JSON.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.stdout).unwrap()

@@ -4,6 +4,7 @@ use std::fs;
 
 use harness::engine::Engine;
 use harness::local_control_plane::{ControlPlaneEnv, NODES};
+use harness::transcript::assert_recorded;
 use harness::versions::{KUBERNETES, later_patch};
 use rustix::process::{Signal, kill_process};
 
@@ -31,7 +32,7 @@ mod soak {
             .prints("start the first API servers on a, b, c")
             .prints("start kube-controller-manager, kube-scheduler on a, b, c")
             .never_prints("record the applied configuration");
-        on.apply_until_clean();
+        assert_recorded("create", &[("terraform apply", &on.apply_until_clean())]);
         let state = on.attributes();
         assert_eq!(state["api_servers"]["b"], format!("{}:6443", on.address("b")));
         assert_eq!(state["access"]["id"], state["id"]);
@@ -119,7 +120,7 @@ fn an_argument_restarts_its_component_alone(on: &ControlPlaneEnv) {
     let before = NODES.map(|it| on.components(it));
     on.spec(&NODES, "scheduler = { extra_args = [\"--v=1\"] }", "");
     on.plan().prints("restart kube-scheduler on b: `scheduler` changed");
-    on.apply_until_clean();
+    assert_recorded("changed-flag", &[("terraform apply", &on.apply_until_clean())]);
     let after = NODES.map(|it| on.components(it));
     for (before, after) in before.iter().zip(after) {
         assert_eq!(before[..2], after[..2], "another component was restarted");

@@ -134,7 +134,7 @@ mod soak {
         let untouched = left();
         let plan = |identity: &str| with_identity(&on, "plan", &["-out=plan"], identity);
         // The plan only warns, because an error would also block the plan that precedes a destroy.
-        let hint = "set recover_from to its recovery bundle";
+        let hint = "With its recovery bundle in `recover_from`";
         plan(IDENTITY)
             .succeeds()
             .prints(hint)

@@ -7,6 +7,7 @@ use harness::binaries::binaries;
 use harness::engine::Engine;
 use harness::local_control_plane::{ControlPlaneEnv, PORT};
 use harness::processes::{Daemon, until};
+use harness::transcript::assert_recorded;
 use serde_json::json;
 
 use crate::control_plane::recovery::{IDENTITY, RECIPIENT};
@@ -88,7 +89,7 @@ mod soak {
 
         let rotations = "rotations = { encryption_key = 2, service_account_key = 2 }";
         configure(&on, rotations);
-        on.apply_until_clean();
+        assert_recorded("key-rotation", &[("terraform apply", &on.apply_until_clean())]);
         assert_encrypted(&on, "secretbox:v1:k2");
         let config = fs::read_to_string(on.root("a").join("etc/kubernetes-prod/encryption.yaml"));
         assert!(!config.unwrap().contains("name: k1"));

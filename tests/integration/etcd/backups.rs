@@ -109,7 +109,7 @@ fn takes_verifies_and_expires_snapshots(on: &Local) {
     let damaged = manifests(on).remove(0).1;
     fs::write(&damaged, "short").unwrap();
     on.plan()
-        .prints("c: /etc/systemd/system/etcd-backup-prod_x.service was edited")
+        .prints("c: /etc/systemd/system/etcd-backup-prod_x.service differs from the configuration")
         .prints("is not a usable snapshot: it has 5 bytes instead of");
     on.apply();
     on.plan_is_empty();
@@ -162,10 +162,7 @@ fn destroys_without_lost_host(on: &Local) {
     let both = "on_destroy = \"purge\"\n  lost_hosts = [\"c\"]\n";
     fs::write(on.path("main.tf"), text.replacen("on_destroy = \"purge\"\n", both, 1)).unwrap();
     on.apply();
-    on.destroy()
-        .prints("An unreachable host of the backup was not cleaned up")
-        .prints("the service etcd-backup-prod_x.service")
-        .prints("snapshots in /srv/etcd stay on that machine");
+    on.destroy().prints("The machine of c was not cleaned up");
     assert!(!on.root("a").join("etc/etcd-backup/prod_x.json").exists());
     on.power_on("c");
     assert!(on.root("c").join("etc/etcd-backup/prod_x.json").exists());

@@ -112,9 +112,7 @@ fn leaves_lost_hosts_behind(on: &Local) {
     for node in ["a", "b"] {
         on.power_on(node);
     }
-    on.destroy().prints("An unreachable host of the etcd cluster was not cleaned up").prints(
-        "c is unreachable, so its data and its copy of the cluster's private keys remain on that machine",
-    );
+    on.destroy().prints("The machine of c was not cleaned up").prints("data and private keys");
     assert!(!on.root("a").join("etc/etcd-prod").exists());
     on.power_on("c");
     assert!(on.root("c").join("etc/etcd-prod").exists());

@@ -81,7 +81,7 @@ fn creates_changes_repairs_and_destroys(on: &Workspace) {
     let config = on.root("lb2").join("etc/balancer-api/haproxy.cfg");
     let text = fs::read_to_string(&config).unwrap();
     fs::write(&config, text.replace("retries 2", "retries 3")).unwrap();
-    on.plan().prints("lb2: /etc/balancer-api/haproxy.cfg was edited");
+    on.plan().prints("lb2: /etc/balancer-api/haproxy.cfg does not match the configuration");
     on.apply_until_clean();
     assert_eq!(fs::read_to_string(&config).unwrap(), text);
 

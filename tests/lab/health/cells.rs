@@ -42,7 +42,7 @@ const SERVICES: [Service; 15] = [
         unit: "kube-controller-manager-prod",
         cut: Some((
             "meta skuid kube-controller-manager tcp dport 6443",
-            "kube-controller-manager-prod.service on d cannot reach the API server",
+            "kube-controller-manager-prod.service on d cannot use the API server",
         )),
     },
     Service {
@@ -50,7 +50,7 @@ const SERVICES: [Service; 15] = [
         unit: "kube-scheduler-prod",
         cut: Some((
             "meta skuid kube-scheduler tcp dport 6443",
-            "kube-scheduler-prod.service on d cannot reach the API server",
+            "kube-scheduler-prod.service on d cannot use the API server",
         )),
     },
     Service {
@@ -198,7 +198,14 @@ impl Service {
     fn cut_off(self, cluster: &Cluster<'_>, (packets, warning): (&str, &str)) {
         let (a, vip) = (cluster.address("a"), cluster.on.lab.virtual_ip());
         drop_packets(cluster, self.host, &packets.replace("$a", a).replace("$vip", &vip));
-        cluster.comes_to_report(warning).prints("with `nft list ruleset` or `iptables -S`");
+        // A controller does not say why its API server gives it no authorisation.
+        let is_controller = warning.contains("the API server");
+        let advice = if is_controller {
+            "Look for the cause in the log"
+        } else {
+            "with `nft list ruleset` or `iptables -S`"
+        };
+        cluster.comes_to_report(warning).prints(advice);
         cluster.ssh(self.host, UNDO);
         cluster.becomes_clean();
     }
@@ -243,7 +250,7 @@ fn remove_runc(cluster: &Cluster<'_>) {
 fn cut_power(cluster: &Cluster<'_>) {
     cluster.on.lab.cut_power(number("a"));
     let plan = cluster.reports("etcd cluster \"prod\": a ");
-    plan.prints("control plane \"prod\": a ").prints("No host can fail now");
+    assert_eq!(plan.warnings().len(), 1, "{}", plan.text);
     cluster.status().fails().prints("etcd cluster prod: DEGRADED, tolerates no failed host");
     cluster.on.lab.start(number("a"));
     cluster.becomes_clean();

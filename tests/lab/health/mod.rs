@@ -3,6 +3,7 @@
 //!
 //! `CELLS=frozen,kubelet` limits the whole matrix to the cells whose names contain one of these words.
 
+mod advice;
 mod cells;
 mod etcd;
 
@@ -70,7 +71,7 @@ mod soak {
 }
 
 fn all_cells() -> impl Iterator<Item = Cell> {
-    cells::all().into_iter().chain(etcd::all())
+    cells::all().into_iter().chain(etcd::all()).chain(advice::all())
 }
 
 /// Runs every second cell, beginning with the cell at index `first`.

@@ -162,7 +162,10 @@ fn repair_of_edited_files(on: &Front, load: &Load) {
     on.lab.ssh(holder, "sed -i 's/retries 2/retries 3/' /etc/balancer-api/haproxy.cfg");
     on.lab.ssh(other, "systemctl stop keepalived-api");
     let plan = on.at.plan().run;
-    let plan = plan.prints(&format!("{}: /etc/balancer-api/haproxy.cfg was edited", LBS[holder].0));
+    let plan = plan.prints(&format!(
+        "{}: /etc/balancer-api/haproxy.cfg does not match the configuration",
+        LBS[holder].0
+    ));
     plan.prints(&format!("{}: keepalived-api.service does not run", LBS[other].0));
     unnoticed(on, load, "edited files are repaired");
     assert_eq!(on.settled_on(&[0, 1]).0, holder);

@@ -119,7 +119,9 @@ mod soak {
             .succeeds()
             .prints("is not Ready, so Kubernetes reschedules its pods");
         env.nodes(&nodes);
-        env.example().apply_until_clean().prints("still has its kubelet");
+        env.example()
+            .apply_until_clean()
+            .prints(&format!("The machine of {dead} was not cleaned up"));
         env.until(&format!("get node {dead} -o wide"), lab.address(4));
 
         lab.rebuild(host);

@@ -72,11 +72,17 @@ fn connections(story: &Story) -> Vec<String> {
 pub(super) fn survives_mistakes(story: &mut Story) {
     for (argument, value) in [("anonymous_paths", "[]"), ("load_balancer_port", "443")] {
         story.set(argument, value);
-        story.cluster.plan_fails().prints("would cut off the clients");
+        let plan = story.cluster.plan_fails().prints("would cut off the clients");
+        if argument == "load_balancer_port" {
+            story.assert_recorded("refused-edit", &[("terraform plan", &plan)]);
+        }
         story.set(argument, "null");
     }
     story.set("load_balancer_health_check", "{ server_name = \"kubernets\" }");
-    story.carries_on(|story| drop(story.cluster.apply_fails().prints("was undone")));
+    story.carries_on(|story| {
+        let apply = story.cluster.apply_fails().prints("was undone");
+        story.assert_recorded("undone-edit", &[("terraform apply", &apply)]);
+    });
     story.set("load_balancer_health_check", "{}");
     story.cluster.apply();
     story.assert_whole();
@@ -149,7 +155,9 @@ pub(super) fn installs_patches(story: &mut Story) {
     story.set("etcd_version", &format!("{ETCD:?}"));
     story.set("kubernetes_version", &format!("{later:?}"));
     story.set_second_key();
-    story.carries_on(|story| drop(story.cluster.apply()));
+    story.carries_on(|story| {
+        story.assert_recorded("upgrade", &[("terraform apply", &story.cluster.apply())]);
+    });
     story.assert_whole();
     story.lived_in.assert_intact();
     for host in story.hosts.iter().copied() {

@@ -95,6 +95,7 @@ pub(super) fn recovers(story: &mut Story) {
     let mut apply = story.cluster.command(&["apply", "-auto-approve"]);
     apply.env("HA_RECOVERY_IDENTITY", IDENTITY);
     let restore = story.cluster.output("apply", apply).succeeds();
+    story.assert_recorded("restore", &[("terraform apply", &restore)]);
     restore.prints(NOT_ENCRYPTED_TITLE).prints("default/cave").prints(ON_SECRETS);
     story.lived_in.assert_intact();
     story.cluster.run(&["plan", "-detailed-exitcode"]).exits_with(2);

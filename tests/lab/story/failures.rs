@@ -50,6 +50,8 @@ pub(super) fn loses_power(story: &mut Story) {
     let report = story.cluster.status().fails();
     readme::assert_shows_status(&story.cluster, &report);
     assert_eq!(report.text.matches("Cause: ").count(), 1, "{}", report.text);
+    story.assert_recorded("dead-host-status", &[("terraform-provider-ha status", &report)]);
+    story.assert_recorded("dead-host-plan", &[("terraform plan", &story.cluster.run(&["plan"]))]);
     story.ledger.assert_complete();
 
     let colleague = on_call::connect(story, "on-call", 2);
@@ -70,7 +72,20 @@ pub(super) fn replaces_host(story: &mut Story) {
     let plan =
         story.cluster.run(&["plan", "-out=plan"]).succeeds().never_prints("expected to fail");
     readme::assert_shows_plan(&story.cluster, &plan);
-    story.carries_on(|story| drop(story.cluster.run(&["apply", "plan"]).succeeds()));
+    story.carries_on(|story| {
+        let apply = story.cluster.run(&["apply", "plan"]).succeeds();
+        let mut warnings = [plan.warnings(), apply.warnings()].concat();
+        warnings.retain(|title| !title.starts_with("Planned steps"));
+        let expected = [
+            "etcd cluster \"prod\": a cannot be checked: the host is down or cut off",
+            "The machine of a was not cleaned up",
+        ];
+        story.assert_recorded(
+            "replacement",
+            &[("terraform plan -out=plan", &plan), ("terraform apply plan", &apply)],
+        );
+        assert_eq!(warnings, expected);
+    });
     story.hosts = vec![1, 2, 3];
     story.assert_whole();
     assert_eq!(story.processes(&[1, 2], &SERVICES), survivors, "a service was restarted");

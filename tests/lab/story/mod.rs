@@ -25,6 +25,8 @@ use harness::lab::clients::{Clients, Lap};
 use harness::lab::stacked::Stacked;
 use harness::lived_in::LivedIn;
 use harness::release::{self, Release};
+use harness::run::Run;
+use harness::transcript;
 use harness::versions::{ETCD_PREVIOUS_PATCH, KUBERNETES};
 
 use crate::etcd::client::Client;
@@ -84,6 +86,8 @@ struct Story {
     overrides: Overrides,
     /// The person who was called when a host lost its power.
     on_call: Option<Colleague>,
+    /// True if Terraform runs the whole story, so that the output must be that of the transcripts.
+    has_transcripts: bool,
 }
 
 #[test]
@@ -106,6 +110,7 @@ fn tell(engine: Engine) {
     let cluster = Stacked::on(lab, engine);
     let creator = (chapters[0].name == TAKES_OVER).then(|| Release::build(release::last()));
     let mut story = chapter("creates", || Story::create(cluster, creator.as_ref()));
+    story.has_transcripts = matches!(engine, Engine::Terraform) && chapters.len() == CHAPTERS.len();
     for Chapter { name, run, .. } in chapters {
         story.cluster.lab.favor(&story.hosts);
         chapter(name, || run(&mut story));
@@ -159,7 +164,24 @@ impl Story {
         // At the full rate, five hosts need more than two cores, and the story would measure the machine.
         let clients = Clients::start_slowly(&cluster.path("kubeconfig"));
         let ledger = Client::start_slowly(&cluster, &(0..NAMES.len()).collect::<Vec<_>>());
-        Self { clients, ledger, lived_in, cluster, hosts: vec![0, 1, 2], overrides, on_call: None }
+        Self {
+            clients,
+            ledger,
+            lived_in,
+            cluster,
+            hosts: vec![0, 1, 2],
+            overrides,
+            on_call: None,
+            has_transcripts: false,
+        }
+    }
+
+    /// Asserts that the transcript with this name shows the output of these commands.
+    #[track_caller]
+    fn assert_recorded(&self, name: &str, runs: &[(&str, &Run)]) {
+        if self.has_transcripts {
+            transcript::assert_recorded(name, runs);
+        }
     }
 
     /// Sets an argument of the module.

@@ -55,6 +55,29 @@ pub(super) struct Answer {
 #[derive(Deserialize)]
 struct Status {
     message: String,
+    #[serde(default)]
+    details: Details,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Details {
+    causes: Vec<Cause>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Cause {
+    reason: String,
+    message: String,
+}
+
+impl Status {
+    /// Returns the message. For a refused eviction, only the details name the budget.
+    fn into_message(self) -> String {
+        let budgets = self.details.causes.into_iter().filter(|it| it.reason == "DisruptionBudget");
+        budgets.fold(self.message, |message, cause| format!("{message} {}", cause.message))
+    }
 }
 
 impl Api {
@@ -161,7 +184,7 @@ impl Answer {
 
     pub(super) fn into_error(self, call: String) -> CallError {
         let reported = match serde_json::from_slice::<Status>(&self.text) {
-            Ok(rejection) => rejection.message,
+            Ok(rejection) => rejection.into_message(),
             Err(_) => String::from_utf8_lossy(&self.text).trim().chars().take(MAX_QUOTED).collect(),
         };
         CallError::Status { call, status: self.status, reported }

@@ -158,7 +158,7 @@ pub(super) enum SshError {
     )]
     Shell { status: Status, text: String },
     #[error(
-        "sudo exited{status}: allow the user to run `sudo` without a password, or set `sudo_password`{}",
+        "sudo exited{status}: allow the user to run `sudo` without a password, or set `sudo_password`. A command reads the password only from HA_SUDO_PASSWORD{}",
         printed(text)
     )]
     Sudo { status: Status, text: String },
@@ -395,6 +395,7 @@ mod tests {
             ("sudo: sorry, you must have a tty to run sudo", "`Defaults:ops !requiretty`"),
             ("sudo: Sie müssen ein TTY haben, um sudo zu verwenden", "`Defaults:ops !requiretty`"),
             ("sudo: no tty present and no askpass program specified", "set `sudo_password`"),
+            ("sudo: a password is required", "HA_SUDO_PASSWORD"),
             (
                 "sudo: unable to resolve host betty\nsudo: a password is required",
                 "set `sudo_password`",

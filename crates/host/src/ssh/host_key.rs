@@ -38,8 +38,8 @@ pub(super) struct Trust {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum HostKeyError {
     #[error(
-        "the host key {} is not known: add it to {}, set `host_key = \"{}\"`, or accept it with `host_key_policy = \"accept-new\"`",
-        shown.fingerprint(), file.display(), shown.text()
+        "the host key {} is not known: {}, set `host_key = \"{}\"`, or accept it with `host_key_policy = \"accept-new\"`",
+        shown.fingerprint(), way_to_store(file), shown.text()
     )]
     Unknown { shown: Key, file: PathBuf },
     #[error(
@@ -70,6 +70,14 @@ pub(super) enum HostKeyError {
     Certificate { id: String, why: &'static str, shown: Key },
     #[error("the host key has a type that cannot be encoded")]
     Unwritable,
+}
+
+/// Returns the advice on storing a key in a known_hosts file.
+fn way_to_store(file: &Path) -> String {
+    if file == Path::new("/dev/null") {
+        return "name a `known_hosts_file` that has it, because /dev/null keeps no keys".to_owned();
+    }
+    format!("add it to {}", file.display())
 }
 
 /// Returns true if host keys of this type can be verified.
@@ -256,6 +264,13 @@ mod tests {
             Ok(certificate) => certificate.into(),
             Err(_) => PublicKey::from_openssh(text).unwrap().into(),
         }
+    }
+
+    #[test]
+    fn does_not_advise_adding_key_to_dev_null() {
+        let files = vec![("/dev/null".into(), String::new())];
+        let trust = Trust::new(Name::new("h", 22), None, files, HostKeyPolicy::Strict);
+        check(&trust, A, 0, "name a `known_hosts_file` that has it");
     }
 
     fn check(trust: &Trust, proved: &str, now: u64, expected: &str) {

@@ -88,7 +88,15 @@ mod tests {
             hosts: ["a", "b", "c"].map(|host| (host.to_owned(), Ok(()))).into(),
             problems: vec![
                 Problem::new("b", "etcd", Fault::Stopped),
-                Problem::new("a", "etcd", Fault::Unreached { peer, detail: String::new() }),
+                Problem::new(
+                    "a",
+                    "etcd",
+                    Fault::Unreached {
+                        peer,
+                        detail: String::new(),
+                        evidence: crate::health::Evidence::NoAnswer,
+                    },
+                ),
             ],
             ..Health::default()
         };

@@ -4,8 +4,10 @@
 
 mod absence;
 mod advisory;
+mod classes;
 pub mod clocks;
 pub mod diagnosis;
+mod evidence;
 mod expiry;
 mod finding;
 mod problem;
@@ -19,6 +21,7 @@ use std::net::{IpAddr, SocketAddr};
 
 pub use self::absence::Absent;
 pub use self::advisory::Advisory;
+pub use self::evidence::Evidence;
 pub use self::expiry::{Expiring, Expiry};
 pub use self::finding::{About, Finding, Findings};
 pub use self::problem::{Fault, Peer, Problem};
@@ -83,6 +86,16 @@ impl Health {
     pub fn is_down(&self) -> bool {
         !self.alarms.is_empty()
             || self.topology.working.is_empty() && self.hosts.values().any(Result::is_ok)
+    }
+
+    /// Explains the failed connections of these hosts by a change of the configuration that they have missed. A connection to a single
+    /// server is left out, because that server may well be down.
+    pub fn note_missed_change(&mut self, hosts: &[String]) {
+        for problem in self.problems.iter_mut().filter(|it| hosts.contains(&it.host)) {
+            if let Fault::CutOff { evidence, .. } = &mut problem.fault {
+                *evidence = Evidence::MissedChange;
+            }
+        }
     }
 
     /// Lists the hosts that were checked, and have no problem that `counts`.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use formats::backup::DirectoryFault;
 
+use super::Evidence;
 use super::Finding;
 use crate::log::{Run, decisive_line};
 use crate::name::List;
@@ -75,6 +76,8 @@ pub enum Fault {
         from: String,
         /// The address and the error.
         detail: String,
+        /// The kind of that error.
+        evidence: Evidence,
     },
     /// The service cannot reach one server of the cluster.
     Unreached {
@@ -82,6 +85,8 @@ pub enum Fault {
         peer: Peer,
         /// The address and the error.
         detail: String,
+        /// The kind of that error.
+        evidence: Evidence,
     },
     /// An etcd member runs in a cluster that has no quorum.
     NoQuorum,
@@ -102,6 +107,8 @@ pub enum Fault {
     },
     /// The backup cannot use its snapshot directory.
     UnusableDirectory(DirectoryFault),
+    /// The last attempt of the backup has failed for this reason, and no host has stored a snapshot since.
+    FailedSnapshot(String),
     /// Another node holds this virtual IP too.
     SharedAddress(IpAddr),
     /// The machines with these MAC addresses answer for the virtual IP, and are none of the checked nodes.
@@ -195,27 +202,6 @@ impl Fault {
         (LOOPBACK_DAYS - 90 <= days).then_some(Self::LoopbackExpires(days))
     }
 
-    /// Returns true if the service is unavailable or unreliable now. The other faults warn of a future outage.
-    pub fn is_outage(&self) -> bool {
-        !matches!(
-            self,
-            Self::Disabled
-                | Self::MissingProgram(_)
-                | Self::LockedOut
-                | Self::Undecryptable { is_ready: true, .. }
-                | Self::QuotaNearlyFull(_)
-                | Self::DiskNearlyFull { .. }
-                | Self::LoopbackExpires(_)
-                | Self::RestartPending(_)
-                | Self::LacksProxy { .. }
-                | Self::SilentPeer { .. }
-                | Self::Withholds(_)
-                | Self::NearlyFull(_)
-                | Self::RefusedWrites(_)
-                | Self::Sysctl(Overridden { stops_traffic: false, .. })
-        )
-    }
-
     /// Describes the fault without its measurements, as the end of a sentence about the service.
     pub fn headline(&self) -> String {
         match self {
@@ -234,6 +220,15 @@ impl Fault {
             Self::OutOfDisk => "exits because its disk is full",
             Self::ReadOnlyDisk => "exits because its disk is read-only",
             Self::OutOfMemory => "exits for lack of memory",
+            Self::CutOff { from, evidence: Evidence::FailedCheck, .. } => {
+                return format!("gets no passing health check from {from}");
+            }
+            Self::Unreached { peer, evidence: Evidence::FailedCheck, .. } => {
+                return format!("gets no passing health check from {} {}", peer.role, peer.name);
+            }
+            Self::CutOff { from, evidence: Evidence::Unexplained, .. } => {
+                return format!("cannot use {from}");
+            }
             Self::CutOff { from, .. } => return format!("cannot reach {from}"),
             Self::Unreached { peer, .. } => {
                 return format!("cannot reach {} {}", peer.role, peer.name);
@@ -248,6 +243,7 @@ impl Fault {
                 return format!("cannot decrypt the Secret {secret}");
             }
             Self::UnusableDirectory(_) => "cannot use its snapshot directory",
+            Self::FailedSnapshot(_) => "has failed to store its last snapshot",
             Self::SharedAddress(_) => "holds the virtual IP together with another node",
             Self::ForeignHolder(_) => "competes with an unknown machine for the virtual IP",
             Self::UnheldAddress(_) => "does not take the virtual IP, and no node holds it",
@@ -271,38 +267,6 @@ impl Fault {
             Self::Sysctl(it) => return format!("needs {}, which is overridden", it.needed),
         }
         .to_owned()
-    }
-
-    /// Returns true if an apply repairs the fault, which makes it drift. The user has to repair the others.
-    pub fn is_repairable(&self) -> bool {
-        matches!(
-            self,
-            Self::Stopped
-                | Self::RestartLoop
-                | Self::Frozen
-                | Self::Disabled
-                | Self::MissingProgram(_)
-                | Self::NoAnswer
-                | Self::NotReady(_)
-                | Self::RefusedWrites(_)
-        )
-    }
-
-    /// Returns true if the process exits because it cannot write to a disk.
-    pub fn is_about_disk(&self) -> bool {
-        matches!(self, Self::OutOfDisk | Self::ReadOnlyDisk)
-    }
-
-    /// Returns true if the fault says that something else, on which the service depends, does not work.
-    pub fn is_about_dependency(&self) -> bool {
-        matches!(
-            self,
-            Self::CutOff { .. }
-                | Self::Unreached { .. }
-                | Self::NotReady(_)
-                | Self::VrrpFault
-                | Self::UnheldAddress(_)
-        )
     }
 
     pub(super) fn measurement(&self) -> Option<String> {
@@ -337,7 +301,7 @@ impl Fault {
                     .to_owned()
             }
             Self::Sysctl(it) => it.measurement(),
-            Self::RefusedWrites(writes) => writes.clone(),
+            Self::RefusedWrites(cause) | Self::FailedSnapshot(cause) => cause.clone(),
             _ => return None,
         })
     }

@@ -8,8 +8,11 @@ impl Fault {
     pub fn advice(&self, service: &str) -> String {
         let restart = restart_command(service);
         match self {
-            Self::Stopped | Self::Frozen | Self::NoAnswer | Self::NotReady(_) => {
-                format!("Run `terraform apply`, which repairs this. If Terraform cannot run, use {restart}.")
+            Self::Stopped | Self::Frozen => {
+                format!("Run `terraform apply`, which starts the service again. If Terraform cannot run, use {restart}.")
+            }
+            Self::NoAnswer | Self::NotReady(_) => {
+                format!("Run `terraform apply`, which restarts the service. If Terraform cannot run, use {restart}. If that does not help, read `journalctl -u {service}` on that host.")
             }
             Self::OutOfService { purpose: Purpose::Suspended, host } => {
                 format!("Run `terraform-provider-ha resume {host}`.")
@@ -28,9 +31,7 @@ impl Fault {
                 "Look for disk errors with `dmesg` on that host. Repair the file system and mount it for writing, or replace the host.".to_owned()
             }
             Self::OutOfMemory => "Free memory on that host, or add more memory.".to_owned(),
-            Self::CutOff { .. } | Self::Unreached { .. } => {
-                "If the other service runs, check the firewall and the routes on both sides, with `nft list ruleset` or `iptables -S`. The service reconnects without an apply.".to_owned()
-            }
+            Self::CutOff { evidence, .. } | Self::Unreached { evidence, .. } => evidence.advice(service),
             Self::NoQuorum => {
                 "Bring back the other members: start their hosts, and apply if their etcd is stopped. Only if their data is lost for good, set `restore` with `from = \"survivor\"`.".to_owned()
             }
@@ -44,6 +45,7 @@ impl Fault {
             Self::LockedOut => "Run `terraform apply`, which restores their rights without a restart.".to_owned(),
             Self::Undecryptable { secret, .. } => format!("{}. Until then, restart no API server that is ready.", secret.advice()),
             Self::UnusableDirectory(fault) => format!("{}. Until then, only the other hosts take snapshots.", fault.advice()),
+            Self::FailedSnapshot(_) => "Correct that cause. The service keeps trying, and this problem ends with its next snapshot.".to_owned(),
             Self::SharedAddress(_) => {
                 "The nodes do not receive each other's VRRP advertisements. Allow VRRP (IP protocol 112) between their addresses; all but one then release the virtual IP.".to_owned()
             }

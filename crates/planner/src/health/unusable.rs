@@ -11,11 +11,20 @@ pub struct Unusable {
     pub login: Option<String>,
     /// The problem, with the next action if one is known.
     pub cause: String,
+    /// True if the machine has not answered at all. Only such a machine may be lost.
+    pub is_silent: bool,
+}
+
+impl Unusable {
+    /// Creates the reason for a machine that has not answered at all.
+    pub fn silent(cause: &str) -> Self {
+        Self { is_silent: true, ..cause.into() }
+    }
 }
 
 impl From<String> for Unusable {
     fn from(cause: String) -> Self {
-        Self { login: None, cause }
+        Self { login: None, cause, is_silent: false }
     }
 }
 
@@ -50,20 +59,21 @@ impl CommonCause {
     pub fn group<'a>(
         failures: impl IntoIterator<Item = (impl ToString, &'a Unusable)>,
     ) -> Vec<Self> {
-        let mut groups: Vec<(&str, Vec<String>, Vec<&str>)> = Vec::new();
+        let mut groups: Vec<(&Unusable, Vec<String>, Vec<&str>)> = Vec::new();
         for (host, failure) in failures {
-            let at = groups.iter().position(|it| it.0 == failure.cause).unwrap_or_else(|| {
-                groups.push((&failure.cause, Vec::new(), Vec::new()));
-                groups.len() - 1
-            });
+            let at =
+                groups.iter().position(|it| it.0.cause == failure.cause).unwrap_or_else(|| {
+                    groups.push((failure, Vec::new(), Vec::new()));
+                    groups.len() - 1
+                });
             let (_, hosts, logins) = &mut groups[at];
             hosts.push(host.to_string());
             // Hosts behind one bastion fail at the same login.
             logins.extend(failure.login.as_deref().filter(|it| !logins.contains(it)));
         }
-        let group = |(cause, hosts, logins): (&str, _, Vec<&str>)| {
+        let group = |(first, hosts, logins): (&Unusable, _, Vec<&str>)| {
             let login = (!logins.is_empty()).then(|| logins.join(", "));
-            Self { hosts, reason: Unusable { login, cause: cause.to_owned() } }
+            Self { hosts, reason: Unusable { login, ..first.clone() } }
         };
         groups.into_iter().map(group).collect()
     }

@@ -1,6 +1,8 @@
 //! The health check of the backup service and its destination. The refresh of the resource also checks that the snapshots are there.
 
+use formats::backup::{Activity, activity_path};
 use formats::backup::{Settings, disk_record};
+use host::messages::Disk;
 use host::messages::FactsRequest;
 use host::{Host, HostError};
 use planner::health::{Advisory, Fault, Health, Problem};
@@ -20,6 +22,7 @@ struct Destination {
     problems: Vec<Problem>,
     /// True if a snapshot that this host takes exists only on its own disk.
     has_only_copy: bool,
+    activity: Activity,
 }
 
 /// Checks the service on each host, its snapshot directory, and its connection to the object store.
@@ -40,7 +43,19 @@ pub(crate) async fn check(fleet: &Fleet, title: &str, by: Instant) -> Health {
     if 1 < hosts.len() && hosts.values().all(|host| host.has_only_copy) {
         health.advisories.push(Advisory::SingleCopy);
     }
-    health.problems = hosts.into_values().flat_map(|host| host.problems).collect();
+    let stored = hosts.values().filter_map(|host| Some(host.activity.snapshot.as_ref()?.at)).max();
+    for (key, Destination { problems, activity, .. }) in hosts {
+        // A failure that only waits for etcd is reported with etcd.
+        let failure = activity
+            .snapshot_failure
+            .filter(|it| problems.is_empty() && !activity.awaits_etcd && stored < Some(it.at));
+        health.problems.extend(problems);
+        health.problems.extend(
+            failure.map(|it| {
+                Problem::new(key.as_str(), &unit(title), Fault::FailedSnapshot(it.reason))
+            }),
+        );
+    }
     health.topology.working = health.hosts_without(|it| it.fault.is_outage());
     // Any host can take the snapshot of a slot.
     health.tolerated_failures = health.topology.working.len().saturating_sub(1);
@@ -62,13 +77,33 @@ async fn check_destination(key: &Name, host: &Host, title: &str) -> Result<Desti
     let (directory, record) = (&settings.directory, disk_record(&settings.directory));
     let request = FactsRequest { disks: vec![directory.clone().into()], ..FactsRequest::default() };
     let records = async { host.records(&[&record]).await };
-    let (store, facts, records) = tokio::try_join!(store, host.facts(request), records)?;
+    let activity =
+        async { host.read(&activity_path(&settings.cluster.name, &settings.name), 0).await };
+    let (store, facts, records, activity) =
+        tokio::try_join!(store, host.facts(request), records, activity)?;
+    let activity = serde_json::from_slice(&activity.content).ok();
     let unusable = directory_fault(directory, &facts, &records).map(Fault::UnusableDirectory);
     let problem = |fault| Problem::new(key.as_str(), &unit(title), fault);
-    let is_own_disk =
-        facts.disks.iter().any(|disk| disk.mount == "/" || disk.device.starts_with("/dev/"));
     Ok(Destination {
         problems: store.into_iter().chain(unusable).map(problem).collect(),
-        has_only_copy: is_own_disk && settings.store.is_none() && !settings.every_member,
+        has_only_copy: facts.disks.iter().any(is_own_disk)
+            && settings.store.is_none()
+            && !settings.every_member,
+        activity: activity
+            .filter(|it: &Activity| it.cluster_resource == settings.cluster.resource)
+            .unwrap_or_default(),
     })
+}
+
+/// Returns true unless the file system is mounted from another machine.
+fn is_own_disk(disk: &Disk) -> bool {
+    disk.mount == "/" || disk.device.starts_with("/dev/")
+}
+
+/// Returns true if a host that answers has this directory on a disk of its own.
+pub async fn is_on_own_disk(fleet: &Fleet, directory: &str) -> bool {
+    let request =
+        || FactsRequest { disks: vec![directory.to_owned().into()], ..FactsRequest::default() };
+    let facts = fleet.observe(async |_, host| host.facts(request()).await).await;
+    facts.values().flatten().any(|it| it.disks.iter().any(is_own_disk))
 }

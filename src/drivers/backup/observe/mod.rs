@@ -196,7 +196,7 @@ pub(super) async fn observe(
     };
     let edited = |it: &File| match (is_same(it), is_there(&it.path)) {
         (true, _) => None,
-        (false, true) => Some(format!("{} was edited", it.path)),
+        (false, true) => Some(format!("{} differs from the configuration", it.path)),
         (false, false) => Some(format!("{} is missing", it.path)),
     };
     let agent = run_config.hosts.agent_digest(&facts.architecture).map_err(incomplete)?;

@@ -8,6 +8,7 @@ use clients::kubernetes::{Api, Binding, Credentials};
 use host::messages::{FactsRequest, file};
 use host::{Host, HostError};
 use planner::control_plane::{CaKind, ClusterWork, Component, Layout, Route};
+use planner::health::Evidence;
 use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Problem};
 use planner::host::{Metrics, Placement};
 use planner::name::ClusterName;
@@ -301,6 +302,7 @@ impl NodeCheck<'_> {
             Some(checks) if checks.iter().any(|it| it == "etcd") => Err(Fault::CutOff {
                 from: "an etcd member that has a quorum".to_owned(),
                 detail: "the `etcd` check of /readyz fails".to_owned(),
+                evidence: Evidence::Unexplained,
             }),
             Some(checks) => Err(Fault::NotReady(checks)),
         }
@@ -337,7 +339,9 @@ impl NodeCheck<'_> {
         }
         Err(Fault::CutOff {
             from: "the API server of its node".to_owned(),
-            detail: self.placement.address.to_string(),
+            // A blocked connection and a webhook that refuses the review look the same from here.
+            detail: "it gets no request authorised there".to_owned(),
+            evidence: Evidence::Unexplained,
         })
     }
 

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use clients::haproxy::{Server, Status};
+use formats::balancer::CheckResult;
 use formats::balancer::Report;
 use host::messages::{FactsRequest, Unit};
 use host::{Host, HostError};
+use planner::health::Evidence;
 use planner::health::{Activity, Advisory, Fault, Health, Peer, Problem};
 use planner::load_balancer::{Engine, Files, fault, proxy_units};
 use planner::name::{ClusterName, Name};
@@ -86,7 +88,7 @@ pub(crate) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Hea
         let is_serving =
             !health.problems.iter().any(|it| it.host == key.as_str() && it.fault.is_outage());
         reliable = reliable.saturating_sub((is_serving && up(node) < backends).into());
-        let faults = backend_faults(&node.backends).into_iter();
+        let faults = backend_faults(&node.backends, node.report.as_ref()).into_iter();
         health.problems.extend(faults.map(|it| Problem::new(key.as_str(), &node.proxy_unit, it)));
     }
     health.tolerated_failures = reliable.min(backends).saturating_sub(1);
@@ -230,18 +232,24 @@ fn may_recover(backend: &Server, silent: &BTreeSet<IpAddr>) -> bool {
 }
 
 /// Lists the backends whose health checks fail. A backend that an administrator has drained is drift instead.
-fn backend_faults(backends: &BTreeMap<String, Server>) -> Vec<Fault> {
+fn backend_faults(backends: &BTreeMap<String, Server>, report: Option<&Report>) -> Vec<Fault> {
     let down: Vec<_> = backends.iter().filter(|(_, it)| !it.is_up && !it.is_drained).collect();
     let detail = |it: &Server| {
         let state = if it.last_check.is_empty() { &it.state } else { &it.last_check };
-        format!("{}: {}", it.endpoint, state.trim_start_matches("* "))
+        let error = match report.and_then(|report| report.results.get(&it.endpoint)) {
+            Some(CheckResult::Failed(error)) => format!("; {error}"),
+            Some(CheckResult::Passed | CheckResult::Late) | None => String::new(),
+        };
+        format!("{}: {}{error}", it.endpoint, state.trim_start_matches("* "))
     };
     if 1 < down.len() && down.len() == backends.len() {
-        let details: Vec<_> = down.iter().map(|(_, it)| detail(it)).collect();
-        return vec![Fault::CutOff { from: "any backend".to_owned(), detail: details.join(", ") }];
+        let detail = down.iter().map(|(_, it)| detail(it)).collect::<Vec<_>>().join(", ");
+        let evidence = Evidence::of_health_check(&detail);
+        return vec![Fault::CutOff { from: "any backend".to_owned(), detail, evidence }];
     }
     let fault = |(name, it): (&String, &Server)| Fault::Unreached {
         peer: Peer { role: "backend", name: name.clone(), address: it.endpoint },
+        evidence: Evidence::of_health_check(&detail(it)),
         detail: detail(it),
     };
     down.into_iter().map(fault).collect()

@@ -363,7 +363,10 @@ fn edited(
     let sentence = |it: &File| match file_state(it, all) {
         FileState::Desired => None,
         FileState::Nothing => Some(format!("{} is missing", it.path)),
-        FileState::Other => Some(format!("{} was edited", it.path)),
+        // The file also names the host's network interface, so it may differ without any edit.
+        FileState::Other => {
+            Some(format!("{} does not match the configuration or the host's network", it.path))
+        }
     };
     let mut found: Vec<_> = wanted.files().filter_map(sentence).collect();
     for service in wanted.services() {

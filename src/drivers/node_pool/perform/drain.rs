@@ -1,6 +1,7 @@
 //! Draining of a Kubernetes node. [`planner::node_pool::eviction`] makes the decisions.
 #![expect(clippy::disallowed_methods, reason = "enforces the drain timeout")]
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clients::kubernetes::Request;
@@ -87,15 +88,13 @@ pub(super) async fn evict(
     policy: DrainPolicy,
     run: &Run,
 ) -> Result<(), HostError> {
-    let blocked = |pods: &[&Pod], why: &Blocker, last_answer: &str| {
-        let pods: Vec<_> = pods.iter().map(|it| it.title()).collect();
-        let answer = if *why == Blocker::TimedOut && !last_answer.is_empty() {
-            format!(". The last eviction was rejected with: {last_answer}")
-        } else {
-            String::new()
-        };
-        let call = format!("evict {} from {name}", pods.join(", "));
-        session.failed(&call, format!("{why}. The node stays cordoned{answer}"))
+    let blocked = |pods: &[&Pod], why: &Blocker, refusals: &BTreeMap<String, String>| {
+        let titles: Vec<_> = pods.iter().map(|it| it.title()).collect();
+        let call = format!("evict {} from {name}", titles.join(", "));
+        session.failed(
+            &call,
+            format!("{}. The node stays cordoned", why.explain(pods, refusals, policy.options)),
+        )
     };
     let mut left = pods_on(session, name).await?;
     left.retain(must_leave);
@@ -111,23 +110,22 @@ pub(super) async fn evict(
     }
 
     let began = Instant::now();
-    let mut last_answer = String::new();
+    let mut refusals = BTreeMap::new();
     loop {
         let is_node_alive = node(session, name).await?.is_alive();
         let must_stop = run.cancelled.is_cancelled() || run.by <= Instant::now();
         let drain = Drain { pods: &left, elapsed: began.elapsed(), is_node_alive, must_stop };
         let removals = match policy.next(&drain) {
             Round::Finished => return Ok(()),
-            Round::Blocked(pods, why) => return Err(blocked(&pods, &why, &last_answer)),
+            Round::Blocked(pods, why) => return Err(blocked(&pods, &why, &refusals)),
             Round::Remove(removals) => removals,
         };
-        last_answer.clear();
         for (pod, removal) in removals {
             let status = remove(session, pod, removal).await?;
             match policy.interpret(removal, &status) {
                 Answer::Accepted => {}
-                Answer::Postponed => last_answer = status.message,
-                Answer::Blocked(why) => return Err(blocked(&[pod], &why, "")),
+                Answer::Postponed => drop(refusals.insert(pod.title(), status.message)),
+                Answer::Blocked(why) => return Err(blocked(&[pod], &why, &refusals)),
             }
         }
         sleep(POLL_INTERVAL).await;

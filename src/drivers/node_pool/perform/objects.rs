@@ -101,7 +101,8 @@ impl Pool<'_> {
     async fn stop_pods(&self, name: &str) -> Result<(), HostError> {
         let session = &self.config.session;
         refusal(cordon(session, name, Drainer::Pool).await)?;
-        let at_once = DrainPolicy { timeout: Duration::ZERO, force: true };
+        let at_once =
+            DrainPolicy { timeout: Duration::ZERO, force: true, ..DrainPolicy::default() };
         evict(session, name, at_once, self.run).await?;
         refusal(mark_drained(session, name, Drainer::Pool).await).map(drop)
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use host::Target;
 use planner::Kind;
 use planner::artifacts::Project;
-use planner::control_plane::{Observed, Refusal, postponed, warnings};
+use planner::control_plane::{Observed, Refusal, postponed};
 use planner::zones::Asset;
 use tfplugin::api::{Context, Object};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
@@ -35,7 +35,7 @@ use crate::drivers::control_plane::{
 };
 use crate::drivers::layer::Layer;
 use crate::engine::{Fleet, FleetKey, Stopped};
-use crate::lifecycle::fleet::{HostSet, RunInputs, combined_warning};
+use crate::lifecycle::fleet::{HostSet, RunInputs};
 use crate::lifecycle::host_resource::instances::replaces_etcd_machine;
 use crate::lifecycle::host_resource::unfinished::Parent;
 use crate::lifecycle::host_resource::{
@@ -235,12 +235,7 @@ impl Converges for ControlPlane {
         }
         let in_cluster = if is_done { world.conclude_postponed_work().await } else { Vec::new() };
         let left = left.into_iter().chain(in_cluster.iter().map(postponement::warning_of_work));
-        let reported = converged.observed.iter().filter(|_| !destroyed);
-        let reported = reported.flat_map(|it| warnings(&desired, it));
-        // The plan has already shown the warnings that follow from the configuration.
-        let reported = reported.filter(|it| !it.is_planned());
-        let reported = combined_warning("Some control plane hosts are unreachable", reported);
-        let warnings = network.into_iter().chain(reported).chain(left).collect();
+        let warnings = network.into_iter().chain(left).collect();
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
 
@@ -329,7 +324,7 @@ impl Concludes for ControlPlane {
         Some(name.as_str())
     }
 
-    fn destroy_warnings(state: &ControlPlaneModel, observed: Option<&Observed>) -> Diagnostics {
-        outcome::destroy_warnings(state, observed)
+    fn destroy_warnings(state: &ControlPlaneModel, _: Option<&Observed>) -> Diagnostics {
+        outcome::destroy_warnings(state)
     }
 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use planner::control_plane::{Facts, Node, Observed, Warning};
+use planner::control_plane::{Facts, Node, Observed};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 
 use crate::engine::FleetKey;
 use crate::lifecycle::host_resource::instances::record_instance;
-use crate::lifecycle::host_resource::{ResultOf, join, uncleaned_host_warnings};
+use crate::lifecycle::host_resource::{ResultOf, join};
 use crate::lifecycle::recorded_config::applied;
 use crate::resources::control_plane::model::{ControlPlaneModel, NodeModel, name, nodes};
 use crate::resources::control_plane::plan::{postponement, recovery};
@@ -76,16 +76,9 @@ pub(crate) fn private_state(
     private
 }
 
-/// Returns warnings about the hosts that a destroy could not clean, and about the keys that it has kept.
-pub(crate) fn destroy_warnings(
-    state: &ControlPlaneModel,
-    observed: Option<&Observed>,
-) -> Diagnostics {
-    let nodes = observed.into_iter().flat_map(|it| &it.nodes);
-    let lost = nodes.filter(|it| it.1.seen().is_none());
-    let mut reported: Diagnostics =
-        uncleaned_host_warnings::<ControlPlane>(lost.map(|it| Warning::LeftBehind(it.0.clone())))
-            .collect();
+/// Returns the warning about the keys that a destroy has kept.
+pub(crate) fn destroy_warnings(state: &ControlPlaneModel) -> Diagnostics {
+    let mut reported = Diagnostics::new();
     if state.on_destroy.known().is_none_or(|it| it != "purge") {
         let (name, id) = (state.name.or_default(), state.id.or_default());
         let prefix = state.etcd_prefix.or_default();

@@ -11,6 +11,7 @@ pub(super) mod upgrade;
 use planner::Kind;
 use planner::artifacts::Project;
 use planner::control_plane::{Refusal, postponed, warnings};
+use planner::control_plane::{Step, Warning};
 use tfplugin::api::{Context, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
@@ -25,6 +26,7 @@ use crate::attributes::ca_settings::Known;
 use crate::attributes::hosts::check_connections;
 use crate::attributes::programs::warn_of_unverified_download;
 use crate::lifecycle::fleet::combined_warning;
+use crate::lifecycle::host_resource::forecast::spare_lost_hosts;
 use crate::lifecycle::host_resource::forecast::{expected_failure, unchanged_hosts};
 use crate::lifecycle::host_resource::{
     Describes as _, OnHosts, Plans, approve_for_all_hosts, check_create_timeout, is_edited,
@@ -67,20 +69,7 @@ impl Plans for ControlPlane {
         found.extend(std::mem::take(&mut cas.errors));
         found.extend(planned.verify_ca(prior, &cas));
         found.extend(check_create_timeout::<Self>(prior, &planned.timeouts));
-        let version = prior.map(|it| &it.version);
-        found.extend(warn_of_unverified_download(
-            client,
-            Project::Kubernetes,
-            version,
-            &planned.version,
-        ));
-        found.extend(options::check(planned));
-        found.extend(shared_ca::check(prior, planned, is_lost));
-        let login = prior.map(|it| &it.authentication);
-        found.extend(authentication::admin_group_warnings(login, &planned.authentication));
-        found.extend(recovery::no_recipients(planned).filter(|_| is_edited(prior, planned)));
-        found.extend(without_renewal(prior, planned));
-        found.extend(upgrade::warnings(prior, planned));
+        found.extend(check_settings(client, prior, planned, is_lost));
         if let Some(error) = upgrade::Change::of(prior, planned).and_then(|it| it.error()) {
             found.push(spec::explain(&Refusal::Version(error)));
             return found;
@@ -107,9 +96,12 @@ impl Plans for ControlPlane {
         let refusal = step_plan.refusal.iter();
         found.extend(refusal.map(|it| spec::explain_early(it, is_protected)));
         if is_edited(prior, planned) {
+            let keeps_paths = prior.is_some_and(|it| it.anonymous_paths == planned.anonymous_paths);
             found.extend(combined_warning(
                 "Reduced fault tolerance of the control plane",
-                warnings(&desired, &step_plan.observed),
+                warnings(&desired, &step_plan.observed)
+                    .into_iter()
+                    .filter(|it| *it != Warning::NoReadyz || !keeps_paths),
             ));
         }
         if let Some(prior) = prior.filter(|_| !found.has_errors() && step_plan.refusal.is_none()) {
@@ -140,6 +132,9 @@ impl Plans for ControlPlane {
             Some(left) => found.push(postponement::warning(&left)),
             None => change.steps.extend(steps::retired_cas(prior, planned, &change.private)),
         }
+        spare_lost_hosts::<Self, _>(change, &step_plan.steps, |step| {
+            matches!(step, Step::Decommission { .. })
+        });
         found
     }
 
@@ -154,6 +149,34 @@ impl Plans for ControlPlane {
         found.extend(Box::pin(load_balancer::preview(client, change)).await);
         found
     }
+}
+
+/// Returns the errors and the advice about single settings.
+fn check_settings(
+    client: &Client,
+    prior: Option<&ControlPlaneModel>,
+    planned: &ControlPlaneModel,
+    is_lost: bool,
+) -> Diagnostics {
+    let mut found = Diagnostics::new();
+    let version = prior.map(|it| &it.version);
+    found.extend(warn_of_unverified_download(
+        client,
+        Project::Kubernetes,
+        version,
+        &planned.version,
+    ));
+    found.extend(options::check(planned));
+    found.extend(shared_ca::check(prior, planned, is_lost));
+    let login = prior.map(|it| &it.authentication);
+    found.extend(authentication::admin_group_warnings(login, &planned.authentication));
+    found.extend(
+        recovery::no_recipients(planned)
+            .filter(|_| prior.and_then(recovery::no_recipients).is_none()),
+    );
+    found.extend(without_renewal(prior, planned));
+    found.extend(upgrade::warnings(prior, planned));
+    found
 }
 
 /// Warns if the plan switches the renewal service off, because that service also hands over the controllers' leases.

@@ -249,7 +249,7 @@ async fn predicts_recovery() {
     // Without a bundle only a destroy is possible, so the plan must not fail.
     let reported = reported_with(Some(&json!({})), &json!({}), bare(&["a", "b", "c"])).await;
     assert!(!reported.diags.has_errors() && reported.steps.is_empty(), "{reported:?}");
-    let hint = "set recover_from to its recovery bundle";
+    let hint = "With its recovery bundle in `recover_from`";
     let printed: Vec<_> = reported.diags.iter().map(Diagnostic::detail).collect();
     assert!(printed.iter().any(|it| it.contains(hint)), "{printed:?}");
     let reported = reported_with(Some(&json!({})), &json!({}), unreachable(&["b", "c"])).await;

@@ -310,7 +310,8 @@ async fn warns_of_missing_recipients_only_with_change() {
     let expected = ["control plane \"prod\": its keys have no backup"];
     assert_eq!(titles(None, &none).await, expected);
     let changed = edited(none.clone(), &json!({"audit_log": false}));
-    assert_eq!(titles(Some(&none), &changed).await, expected);
+    assert_eq!(titles(Some(&none), &changed).await, [""; 0]);
+    assert_eq!(titles(Some(&json!({})), &none).await, expected);
     assert_eq!(titles(Some(&none), &none).await, [""; 0]);
     let unencrypted = edited(none, &json!({"encryption_at_rest": "none"}));
     assert_eq!(titles(None, &unencrypted).await, expected);

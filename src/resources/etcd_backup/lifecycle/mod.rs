@@ -5,8 +5,7 @@ mod drift;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use planner::backup::{Facts, LostHosts, Observed, Refusal};
-use planner::name::Name;
+use planner::backup::{Observed, Refusal};
 use planner::zones::Asset;
 use tfplugin::api::ImportKey;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
@@ -22,6 +21,7 @@ use crate::attributes::etcd_access;
 use crate::attributes::hosts::{HostConfig, cluster_address};
 use crate::data_sources::etcd_snapshots::unreadable_store;
 use crate::drivers::OwnedResource;
+use crate::drivers::backup::is_on_own_disk;
 use crate::drivers::backup::{
     Backups, Destination, HostLayout, HostObservation, KIND, RunConfig, observe_all,
 };
@@ -31,7 +31,6 @@ use crate::engine::{Fleet, FleetKey, Stopped};
 use crate::lifecycle::fleet::{HostSet, RunInputs};
 use crate::lifecycle::host_resource::{
     CommonPrivate, Concludes, Converges, Describes, InputsOf, Job, Refreshes, ResultOf,
-    uncleaned_host_warnings,
 };
 use crate::lifecycle::import::{HostResourceIdentity, ImportTarget};
 use crate::provider::host_key_pins::Locations;
@@ -152,13 +151,24 @@ impl Converges for EtcdBackup {
 
     async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
         let Job { run_config, layouts, destroyed, run, trial, .. } = job;
-        let (destroyed, lost_hosts) = (destroyed.map(spec::leave), run_config.lost_hosts.clone());
+        let destroyed = destroyed.map(spec::leave);
+        let every_member = run_config.every_member;
+        let new_directory = match &run_config.into {
+            Destination::Directory(path) if run_config.needs_snapshot => Some(path.clone()),
+            Destination::Directory(_) | Destination::Store(_) => None,
+        };
         let is_leaving = destroyed.is_some();
         let mut world = Backups::new(fleet, run_config, layouts, destroyed);
         let converged = converge_on_trial(&mut world, run, trial).await;
         let reported = converged.observed.iter().filter(|_| !is_leaving);
-        let warnings = reported.flat_map(|it| notices(it, &lost_hosts)).collect();
-        Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
+        let warnings = reported.flat_map(notices).collect();
+        let mut result = RunResult::ended((world.id(), world.observations()), converged, warnings);
+        if let Some(directory) = new_directory.filter(|_| !is_leaving && result.stopped.is_none())
+            && is_on_own_disk(fleet, &directory).await
+        {
+            result.warnings.push(super::local_only_warning(&directory, every_member));
+        }
+        Ok(result)
     }
 }
 
@@ -236,13 +246,9 @@ impl Concludes for EtcdBackup {
     }
 
     fn destroy_warnings(state: &EtcdBackupModel, observed: Option<&Observed>) -> Diagnostics {
-        let all = observed.into_iter().flat_map(|it| it.hosts.iter().chain(&it.former));
-        let lost: Vec<_> = all.filter(|it| it.1.is_none()).map(|it| it.0).collect();
-        let is_none_left =
-            observed.is_some_and(|it| lost.len() == it.hosts.len() + it.former.len());
-        let mut reported: Diagnostics =
-            uncleaned_host_warnings::<Self>(lost.into_iter().map(|it| leftovers(state, it)))
-                .collect();
+        let is_none_left = observed
+            .is_some_and(|it| it.hosts.values().chain(it.former.values()).all(Option::is_none));
+        let mut reported = Diagnostics::new();
         if let Value::Known(store) = &state.store
             && state.on_destroy.known().is_some_and(|it| it == "purge")
             && is_none_left
@@ -282,25 +288,8 @@ pub(super) fn pin_host_keys(
     }
 }
 
-/// Describes the service and files that a destroy leaves on a lost host.
-fn leftovers(state: &EtcdBackupModel, host: &Name) -> String {
-    let cluster = state.cluster.known().and_then(|it| it.name.known());
-    let title = RunConfig::called(
-        cluster.map_or("", String::as_str),
-        state.name.known().map_or("", String::as_str),
-    );
-    let snapshots = match state.directory.known() {
-        Some(directory) => format!("snapshots in {directory}"),
-        None => format!("snapshots that await upload in /var/lib/ha/backups/{title}"),
-    };
-    format!(
-        "{host} does not answer: the service etcd-backup-{title}.service, its files /etc/etcd-backup/{title}.* and {snapshots} stay on that machine"
-    )
-}
-
-/// Returns warnings about hosts that missed the update because they are unreachable, that cannot use the snapshot directory, or that
-/// could not repeat a failed drill.
-pub(super) fn notices(observed: &Observed, lost_hosts: &BTreeSet<Name>) -> Diagnostics {
+/// Returns warnings about hosts that cannot use the snapshot directory, or that could not repeat a failed drill.
+pub(super) fn notices(observed: &Observed) -> Diagnostics {
     let missing = observed.hosts.iter().filter_map(|(key, it)| {
         let fault = it.as_ref()?.directory_fault.as_ref()?;
         let detail = format!("{key} takes no snapshots: {fault}.");
@@ -313,24 +302,5 @@ pub(super) fn notices(observed: &Observed, lost_hosts: &BTreeSet<Name>) -> Diagn
         let warning = Diagnostic::warning("A failed restore drill was not repeated", detail);
         Some(warning.hint("Apply again when the member is running."))
     });
-    let unobserved = |it: &(&Name, &Option<Facts>)| it.1.is_none();
-    let stays: Vec<_> = observed.hosts.iter().filter(unobserved).map(|it| it.0).collect();
-    let destroyed = observed.former.iter().filter(unobserved).map(|it| it.0);
-    let all = stays.iter().copied().chain(lost_hosts).cloned().collect();
-    let stays = stays.into_iter().filter(|it| !lost_hosts.contains(*it)).map(|key| {
-        let detail = format!("{key} did not answer, so the backup on that host keeps its previous settings.");
-        let hint = format!(
-            "Apply again when the host is back, or remove it from the cluster's `members`. If its machine is gone permanently, set {} before a destroy.",
-            LostHosts(&all)
-        );
-        Diagnostic::warning("A host of the backup does not answer", detail).hint(&hint)
-    });
-    let destroyed = destroyed.map(|key| {
-        format!("{key} does not answer, so the backup service may still be running on that host")
-    });
-    stays
-        .chain(uncleaned_host_warnings::<EtcdBackup>(destroyed))
-        .chain(missing)
-        .chain(undrilled)
-        .collect()
+    missing.chain(undrilled).collect()
 }

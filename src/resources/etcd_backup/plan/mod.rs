@@ -3,15 +3,17 @@
 pub(super) mod steps;
 
 use planner::Kind;
+use planner::backup::Step;
 use tfplugin::api::Planning;
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::path::Path;
 
 use super::model::{EtcdBackupModel, hosts};
-use super::{EtcdBackup, cluster_change_error, local_only_warning, spec, temporary_keys_warning};
+use super::{EtcdBackup, cluster_change_error, spec, temporary_keys_warning};
 use crate::attributes::hosts::{check_connections, is_machine_known};
 use crate::engine::plan_lines;
 use crate::lifecycle::host_resource::forecast::expected_failure;
+use crate::lifecycle::host_resource::forecast::spare_lost_hosts;
 use crate::lifecycle::host_resource::{
     Describes as _, OnHosts, Plans, approve_for_all_hosts, check_create_timeout,
 };
@@ -38,7 +40,6 @@ impl Plans for EtcdBackup {
         if found.has_errors() {
             return found;
         }
-        found.extend(local_only_warning(prior, planned));
         let store = planned.store.known();
         let store = store.map(|it| client.object_store(it, &Path::root("store")));
         if let Some(Err(Unresolved::Invalid(error))) = store {
@@ -67,6 +68,8 @@ impl Plans for EtcdBackup {
         }
         change.private.common.approved = step_plan.approved;
         change.steps = plan_lines(&step_plan.steps);
+        let is_cleanup = |step: &Step| matches!(step, Step::Decommission(_));
+        spare_lost_hosts::<Self, _>(change, &step_plan.steps, is_cleanup);
         found
     }
 }

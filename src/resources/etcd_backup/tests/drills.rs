@@ -205,3 +205,26 @@ async fn removes_metrics_that_nothing_updates() {
     assert_eq!(on.has_metrics("/one"), [false; 3]);
     assert_eq!(on.host(0).file(&activity_path("prod", "nightly")), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn reports_failed_snapshot_until_any_host_stores_one() {
+    let mut deployment = Deployment::new();
+    deployment.apply(&json!({})).await;
+    let Deployment { machines, engine } = &deployment;
+    let (settings, _) = Settings::parse(&deployment.host(0).file(SETTINGS).unwrap()).unwrap();
+    let record = |index: usize, mut activity: Json| {
+        activity["cluster_resource"] = settings.cluster.resource.clone().into();
+        deployment
+            .host(index)
+            .edit(&activity_path("prod", "nightly"), activity.to_string().as_bytes());
+    };
+    record(0, json!({"snapshot_failure": {"at": 100, "reason": "No space left on device"}}));
+    let found = engine.findings(&engine.client(machines)).await.concat();
+    assert!(
+        found.contains("has failed to store its last snapshot (No space left on device)"),
+        "{found}"
+    );
+
+    record(1, json!({"snapshot": {"snapshot": "s", "at": 101, "milliseconds": 1, "size": 1}}));
+    assert_eq!(engine.findings(&engine.client(machines)).await, [""; 0]);
+}

@@ -3,7 +3,7 @@
 
 mod drills;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use formats::backup::{Bucket, DirectoryFault, Keys, Manifest, disk_record};
@@ -76,12 +76,10 @@ async fn predicts_same_steps_as_apply() {
     let check = async |prior: Option<(Json, &[Finding])>, edit: Json, expected: &[&str]| {
         assert_eq!(reported(prior, edit.clone()).await, expected, "{edit}");
     };
-    let local_only = "directory: Snapshots are stored on the hosts of the cluster only";
     check(
         None,
         json!({}),
         &[
-            local_only,
             "write the backup settings and unit on a, b, c",
             "take a snapshot on a",
             "start the backup service on a, b, c with the current settings",
@@ -326,7 +324,9 @@ pub(crate) fn notices() -> Diagnostics {
     let hosts = BTreeMap::from([(unreachable, None), (lacking, Some(unmounted))]);
     let former = BTreeMap::from([(leaving, None)]);
     let observed = Observed { hosts, former, is_known: true, needs_snapshot: false, drills };
-    lifecycle::notices(&observed, &BTreeSet::new())
+    let mut found = lifecycle::notices(&observed);
+    found.push(super::local_only_warning("/srv/etcd", false));
+    found
 }
 
 /// Returns the snapshot directory's disk as a missing disk.

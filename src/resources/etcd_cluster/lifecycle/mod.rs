@@ -357,7 +357,7 @@ impl Concludes for EtcdCluster {
         Some(name.as_str())
     }
 
-    fn destroy_warnings(state: &EtcdClusterModel, observed: Option<&Observed>) -> Diagnostics {
-        outcome::destroy_warnings(state, observed)
+    fn destroy_warnings(state: &EtcdClusterModel, _: Option<&Observed>) -> Diagnostics {
+        outcome::destroy_warnings(state)
     }
 }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use planner::etcd::{Alarm, Host, Observed, Warning};
+use planner::etcd::{Alarm, Host, Observed};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::value::Value;
 
 use crate::drivers::etcd::HostObservation;
 use crate::engine::FleetKey;
 use crate::lifecycle::host_resource::instances::record_instance;
-use crate::lifecycle::host_resource::{ResultOf, join, uncleaned_host_warnings};
+use crate::lifecycle::host_resource::{ResultOf, join};
 use crate::lifecycle::recorded_config::applied;
 use crate::resources::etcd_cluster::model::{EtcdClusterModel, EtcdMemberModel, members, name};
 use crate::resources::etcd_cluster::plan::replacement;
@@ -95,15 +95,8 @@ pub(crate) fn update_members(
     }
 }
 
-pub(crate) fn destroy_warnings(
-    state: &EtcdClusterModel,
-    observed: Option<&Observed>,
-) -> Diagnostics {
-    let hosts = observed.into_iter().flat_map(|it| &it.hosts);
-    let lost = hosts.filter(|it| it.1.seen().is_none());
-    let mut reported: Diagnostics =
-        uncleaned_host_warnings::<EtcdCluster>(lost.map(|it| Warning::LeftBehind(it.0.clone())))
-            .collect();
+pub(crate) fn destroy_warnings(state: &EtcdClusterModel) -> Diagnostics {
+    let mut reported = Diagnostics::new();
     if state.on_destroy.known().is_none_or(|it| it != "purge")
         && let Some(Ok(desired)) = spec::desired(state)
     {

@@ -12,6 +12,7 @@ pub(super) mod steps;
 
 use planner::Kind;
 use planner::artifacts::Project;
+use planner::etcd::Warning;
 use planner::etcd::warnings;
 use tfplugin::api::{Context, Planning};
 use tfplugin::diagnostics::Diagnostics;
@@ -88,9 +89,12 @@ impl Plans for EtcdCluster {
             found.extend(step_plan.refusal.iter().map(spec::explain));
         }
         if is_edited(prior, planned) {
+            let size_before = prior.map_or(0, |it| Self::hosts(it).count());
             found.extend(combined_warning(
                 "Reduced fault tolerance of the etcd cluster",
-                warnings(&desired, &step_plan.observed),
+                warnings(&desired, &step_plan.observed)
+                    .into_iter()
+                    .filter(|it| *it != Warning::EvenSize(size_before)),
             ));
         }
         if let Some(prior) = prior.filter(|_| !found.has_errors()) {

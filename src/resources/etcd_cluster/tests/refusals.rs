@@ -332,7 +332,7 @@ fn protects_from_destroy() {
         &found,
         &json!({}),
         "deletion_protection",
-        "Set `deletion_protection = false` and apply, then destroy again.",
+        "set `deletion_protection = false` and apply, then destroy again.",
     );
     let found = protects::<EtcdCluster>(&applied(&json!({"deletion_protection": false})).0);
     assert!(found.is_empty());

@@ -4,6 +4,7 @@ pub(super) mod forecast;
 pub(super) mod steps;
 
 use planner::Kind;
+use planner::load_balancer::Step;
 use tfplugin::api::Planning;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
@@ -13,6 +14,7 @@ use super::{LoadBalancer, spec};
 use crate::attributes::hosts::check_connections;
 use crate::engine::plan_lines;
 use crate::lifecycle::host_resource::forecast::expected_failure;
+use crate::lifecycle::host_resource::forecast::spare_lost_hosts;
 use crate::lifecycle::host_resource::{
     Describes as _, OnHosts, Plans, approve_for_all_hosts, check_create_timeout, is_edited,
 };
@@ -61,6 +63,10 @@ impl Plans for LoadBalancer {
             found.extend(expected_failure::<Self>(prior, planned, error));
         }
         change.steps = plan_lines(&step_plan.steps);
+        let is_cleanup = |step: &Step| {
+            matches!(step, Step::StopFormerKeepalived { .. } | Step::Decommission { .. })
+        };
+        spare_lost_hosts::<Self, _>(change, &step_plan.steps, is_cleanup);
         found
     }
 }

@@ -1,9 +1,7 @@
 //! Refresh, apply, destroy and import of `ha_node_pool`.
 
 pub(crate) mod postponement;
-mod refresh;
-
-use std::collections::BTreeMap;
+pub(crate) mod refresh;
 
 use planner::Kind;
 use planner::name::Name;
@@ -25,7 +23,7 @@ use crate::engine::{ApprovedChanges, Fleet, FleetKey, Stopped};
 use crate::lifecycle::fleet::{HostSet, RunInputs};
 use crate::lifecycle::host_resource::{
     CommonPrivate, Concludes, Converges, Describes, InputsOf, Job, Refreshes, ResultOf,
-    approve_for_all_hosts, join, uncleaned_host_warnings, with_recorded,
+    approve_for_all_hosts, join, with_recorded,
 };
 use crate::lifecycle::recorded_config::applied;
 use crate::provider::{Client, Unresolved};
@@ -221,9 +219,6 @@ impl Converges for NodePool {
         }
         if let (Some(observed), None) = (&converged.observed, &converged.stopped) {
             warnings.extend(postponement::warning(&observed.postponed));
-            warnings.extend(uncleaned_host_warnings::<Self>(
-                unreachable(&observed.former).map(leftover_kubelet),
-            ));
         }
         Ok(ResultOf::<Self>::ended(world.result(), converged, warnings))
     }
@@ -305,20 +300,6 @@ impl Concludes for NodePool {
     }
 
     fn destroy_warnings(_: &NodePoolModel, observed: Option<&Observed>) -> Diagnostics {
-        uncleaned_host_warnings::<Self>(
-            observed.into_iter().flat_map(|it| unreachable(&it.hosts)).map(leftover_kubelet),
-        )
-        .chain(observed.and_then(|it| postponement::destroy_warning(&it.postponed)))
-        .collect()
+        observed.and_then(|it| postponement::destroy_warning(&it.postponed)).into_iter().collect()
     }
-}
-
-fn unreachable<T>(hosts: &BTreeMap<Name, Option<T>>) -> impl Iterator<Item = &Name> {
-    hosts.iter().filter(|it| it.1.is_none()).map(|it| it.0)
-}
-
-fn leftover_kubelet(name: &Name) -> String {
-    format!(
-        "The former host of {name} still has its kubelet, with a certificate for that node name"
-    )
 }

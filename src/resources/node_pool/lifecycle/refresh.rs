@@ -1,7 +1,7 @@
 //! The refresh of a node pool: its hosts and its Kubernetes objects.
 
-use planner::health::Unusable;
 use planner::node_pool::{Files, Health, Refusal};
+use tfplugin::diagnostics::Diagnostic;
 
 use crate::drivers::node_pool::read;
 use crate::engine::{Fleet, chain};
@@ -17,12 +17,14 @@ pub(crate) async fn refresh(
     let report = match read(fleet, &inputs.layouts, &inputs.run_config).await {
         Ok(report) => report,
         Err(error) => {
-            // Report no drift, because an apply could not repair any node without the API.
-            let reason = Unusable::from(chain(&error));
-            let unchecked = inputs.layouts.into_keys().map(|key| (key, reason.clone())).collect();
-            return Refreshed { unchecked, ..Refreshed::default() };
+            // The health check still covers the hosts.
+            return Refreshed {
+                warnings: no_api_warning(&chain(&error)).into(),
+                ..Refreshed::default()
+            };
         }
     };
+    let mut lagging = Vec::new();
     private.needs.clear();
     private.obstacles.clear();
     private.free_ranges = Some(report.free_ranges);
@@ -36,6 +38,7 @@ pub(crate) async fn refresh(
             let refusal = Refusal::Unsuitable(inputs.layouts[&key].name.clone(), obstacle);
             private.obstacles.insert(key.to_string(), refusal.to_string());
         }
+        lagging.extend(it.facts.needs_switch.then(|| key.to_string()));
         if it.facts.files == Files::Outdated {
             private.needs.insert(key.to_string(), Need::Drain);
         } else if it.facts.needs_switch {
@@ -50,6 +53,13 @@ pub(crate) async fn refresh(
         drift: report.drift,
         unchecked: report.unreachable,
         symptoms: report.troubles,
+        lagging,
         ..Refreshed::default()
     }
+}
+
+pub(crate) fn no_api_warning(cause: &str) -> Diagnostic {
+    Diagnostic::warning("its objects in the cluster cannot be checked", format!("{cause}.")).hint(
+        "The pods keep running. `terraform-provider-ha status` shows why no API server answers.",
+    )
 }

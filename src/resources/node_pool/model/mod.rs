@@ -156,7 +156,11 @@ model! {
 
 impl DrainModel {
     pub(crate) fn policy(&self) -> DrainPolicy {
-        DrainPolicy { timeout: self.timeout.or_default(), force: self.force.or_default() }
+        DrainPolicy {
+            timeout: self.timeout.or_default(),
+            force: self.force.or_default(),
+            ..DrainPolicy::default()
+        }
     }
 }
 

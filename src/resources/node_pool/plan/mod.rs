@@ -5,6 +5,7 @@ pub(super) mod other_pools;
 pub(super) mod steps;
 
 use planner::artifacts::Project;
+use planner::node_pool::Action;
 use tfplugin::api::{Context, Planning};
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::path::Path;
@@ -16,6 +17,7 @@ use crate::attributes::hosts::check_connections;
 use crate::attributes::programs::warn_of_unverified_download;
 use crate::engine::{End, plan_lines};
 use crate::lifecycle::host_resource::forecast::expected_failure;
+use crate::lifecycle::host_resource::forecast::spare_lost_hosts;
 use crate::lifecycle::host_resource::{Describes as _, OnHosts, Plans, check_create_timeout};
 use crate::provider::Client;
 use crate::reports::explain::refused;
@@ -52,6 +54,7 @@ impl Plans for NodePool {
         );
         errors
             .extend(download.map(|it| it.at(Path::root("container_runtime").attribute("version"))));
+        let mut steps = Vec::new();
         if let Some(plan) = steps::step_plan(prior, planned, &change.private.needs) {
             change.steps = plan_lines(&plan.steps);
             if plan.end == End::TooLong {
@@ -60,11 +63,13 @@ impl Plans for NodePool {
             errors.extend(
                 plan.end.refusal().map(|it| refused(it.title(), Some(Path::root("nodes")), &it)),
             );
+            steps = plan.steps;
         }
         if let Some(prior) = prior.filter(|_| !errors.has_errors()) {
             let error = steps::expected_error(prior, planned, &change.private);
             errors.extend(expected_failure::<Self>(prior, planned, error));
         }
+        spare_lost_hosts::<Self, _>(change, &steps, |step| step.action == Action::Clean);
         errors
     }
 

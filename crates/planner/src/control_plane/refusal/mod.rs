@@ -191,7 +191,7 @@ pub enum Refusal {
     UnmanagedEncryption { name: Name, found: UnmanagedEncryption },
     /// No host has the keys. New keys would not be trusted by clients, and could not decrypt the Secrets.
     #[error(
-        "no host holds the keys of this control plane any more: set recover_from to its recovery bundle, or restore /etc/kubernetes-<name> on one host from a backup"
+        "no host holds the keys of this control plane any more. With its recovery bundle in `recover_from`, the next plan and apply recover them. Without a bundle, restore /etc/kubernetes-<name> on one host from a backup"
     )]
     KeysLost,
     /// A recovery is refused while an unreachable host may still have the keys.

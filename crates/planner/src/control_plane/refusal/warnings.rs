@@ -3,37 +3,22 @@
 use std::fmt;
 
 use crate::control_plane::desired::Desired;
+use crate::control_plane::observed::Observed;
 use crate::control_plane::observed::view::{View, others};
-use crate::control_plane::observed::{Node, Observed};
 use crate::name::Name;
 
 /// A condition that the user should know about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Warning {
-    /// A node is unreachable. Its last known facts are kept.
-    NoAnswer(Name),
-    /// The host of a former node is unreachable, so it cannot be cleaned.
-    LeftBehind(Name),
     /// The only node restarts, so the API is unavailable for that time.
     Pauses(Name),
     /// Anonymous requests to `/readyz` are refused, so load balancers cannot check readiness.
     NoReadyz,
 }
 
-impl Warning {
-    /// Returns true if the warning follows from the configuration alone, so that the plan reports it.
-    pub fn is_planned(&self) -> bool {
-        matches!(self, Self::Pauses(_) | Self::NoReadyz)
-    }
-}
-
 /// Returns all warnings for this spec and observation.
 pub fn warnings(desired: &Desired, observed: &Observed) -> Vec<Warning> {
-    let is_unreachable = |it: &Node| it.seen().is_none();
-    let unreachable = observed.nodes.iter().filter(|(_, it)| is_unreachable(it));
-    let mut found: Vec<_> = unreachable.map(|(name, _)| Warning::NoAnswer(name.clone())).collect();
-    let left = others(observed).filter(|(_, it)| is_unreachable(it));
-    found.extend(left.map(|(name, _)| Warning::LeftBehind(name.clone())));
+    let mut found = Vec::new();
     let view = View::new(desired, observed);
     let mut leaving = others(observed).filter_map(|(_, it)| it.seen());
     if let [node_view] = view.node_views.as_slice()
@@ -55,14 +40,6 @@ pub fn warnings(desired: &Desired, observed: &Observed) -> Vec<Warning> {
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoAnswer(name) => write!(
-                f,
-                "{name} is unreachable and was not changed: apply again when it is back, or remove it from `nodes`"
-            ),
-            Self::LeftBehind(name) => write!(
-                f,
-                "{name} is unreachable and cannot be cleaned: its copy of the control plane's keys stays on that machine, and its components are not stopped"
-            ),
             Self::Pauses(name) => {
                 write!(f, "{name} is the only node, so the API is unavailable while it restarts")
             }

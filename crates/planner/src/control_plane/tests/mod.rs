@@ -36,5 +36,4 @@ fn warns_of_closed_paths_at_plan_time() {
     let closed = Desired::new(spec).unwrap();
     let found = warnings(&closed, &observe(&closed, "a healthy leader").unwrap());
     assert_eq!(found, [Warning::NoReadyz]);
-    assert!(found.iter().all(Warning::is_planned));
 }

@@ -5,18 +5,14 @@ use std::fmt;
 use super::Refusal;
 use crate::etcd::desired::version::Version;
 use crate::etcd::desired::{Desired, Name};
-use crate::etcd::observed::view::{View, others};
-use crate::etcd::observed::{Alarm, Disk, Host, MemberId, Observed};
+use crate::etcd::observed::view::View;
+use crate::etcd::observed::{Alarm, Disk, MemberId, Observed};
 
 /// A condition that the user should know about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Warning {
-    /// A host is unreachable. Its last known facts are kept.
-    NoAnswer(Name),
     /// A host's data disk is missing, and its member is down until the disk is mounted.
     DiskMissing(Name, Disk),
-    /// The host of a removed member does not answer.
-    LeftBehind(Name),
     /// The number of members is even, which tolerates no more failures than one member fewer.
     EvenSize(usize),
     /// The cluster shrinks to a single member, which tolerates no failure.
@@ -41,15 +37,10 @@ impl Warning {
 
 /// Returns all warnings for this desired and observed state.
 pub fn warnings(desired: &Desired, observed: &Observed) -> Vec<Warning> {
-    let is_unreachable = |it: &Host| it.seen().is_none();
-    let unreachable = observed.hosts.iter().filter(|(_, it)| is_unreachable(it));
-    let warning = |name: &Name| match observed.missing_disks.get(name) {
-        Some(disk) => Warning::DiskMissing(name.clone(), disk.clone()),
-        None => Warning::NoAnswer(name.clone()),
-    };
-    let mut found: Vec<_> = unreachable.map(|(name, _)| warning(name)).collect();
-    let left = others(observed).filter(|(_, it)| is_unreachable(&it.host));
-    found.extend(left.map(|(name, _)| Warning::LeftBehind(name.clone())));
+    let missing =
+        observed.missing_disks.iter().filter(|(name, _)| observed.hosts.contains_key(*name));
+    let mut found: Vec<_> =
+        missing.map(|(name, disk)| Warning::DiskMissing(name.clone(), disk.clone())).collect();
     let size = desired.members.len();
     if size.is_multiple_of(2) {
         found.push(Warning::EvenSize(size));
@@ -75,18 +66,10 @@ pub fn warnings(desired: &Desired, observed: &Observed) -> Vec<Warning> {
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoAnswer(name) => write!(
-                f,
-                "{name} is unreachable and was left unchanged: wait until it is back, or remove it from `members`"
-            ),
             Self::DiskMissing(name, disk) => {
                 let (name, disk) = (name.clone(), disk.clone());
                 write!(f, "{}", Refusal::DiskMissing { name, disk })
             }
-            Self::LeftBehind(name) => write!(
-                f,
-                "{name} is unreachable, so its data and its copy of the cluster's private keys remain on that machine"
-            ),
             Self::EvenSize(size) => {
                 write!(f, "{size} members are no safer than a cluster of {}", size - 1)
             }

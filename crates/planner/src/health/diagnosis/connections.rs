@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use super::builder::{Builder, CutOffHost};
 use super::{Cause, HostState};
+use crate::health::Evidence;
 use crate::health::{Fault, Health, Peer, Problem};
 use crate::name::List;
 
@@ -13,6 +14,7 @@ use crate::name::List;
 pub(super) struct FailedConnection<'a> {
     problem: &'a Problem,
     pub(super) peer: &'a Peer,
+    pub(super) evidence: Evidence,
 }
 
 /// The machine that is blamed for some connections.
@@ -25,7 +27,9 @@ struct Suspect<'a> {
 /// Lists the failed connections of a layer to single servers.
 pub(super) fn failed_connections(health: &Health) -> impl Iterator<Item = FailedConnection<'_>> {
     health.problems.iter().filter_map(|problem| match &problem.fault {
-        Fault::Unreached { peer, .. } => Some(FailedConnection { problem, peer }),
+        Fault::Unreached { peer, evidence, .. } => {
+            Some(FailedConnection { problem, peer, evidence: *evidence })
+        }
         _ => None,
     })
 }
@@ -105,12 +109,13 @@ impl<'a> Builder<'a> {
         let others = Vec::from_iter(others);
         // Between only two machines, the fault may be on either one.
         let is_guilty = 1 < others.len();
-        let is_isolated = is_guilty && !outgoing.is_empty();
+        let is_network = all().all(|failed| failed.evidence.points_at_network());
+        let is_isolated = is_network && is_guilty && !outgoing.is_empty();
 
         let mut cause = Cause::of(&problems);
         if is_isolated {
             cause.title = format!("{name} is cut off from {}", List(&others));
-        } else if !outgoing.is_empty() && !incoming.is_empty() && !others.is_empty() {
+        } else if is_network && !outgoing.is_empty() && !incoming.is_empty() && !others.is_empty() {
             cause.title = format!("{name} and {} cannot reach each other", List(&others));
         }
         let cause = self.add(cause);

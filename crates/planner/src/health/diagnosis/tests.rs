@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::*;
-use crate::health::{Fault, Peer, Space, Topology};
+use crate::health::{Evidence, Fault, Peer, Space, Topology, Unusable};
 
 const ETCD: usize = 0;
 const API: usize = 1;
@@ -55,7 +55,11 @@ impl Cluster {
         let (role, port) = [("member", 2380), ("member", 2379), ("backend", 6443)][layer];
         for (from, to) in from.chars().flat_map(|from| to.chars().map(move |it| (from, it))) {
             let peer = Peer { role, name: to.to_string(), address: SocketAddr::new(ip(to), port) };
-            let fault = Fault::Unreached { peer, detail: "timed out".to_owned() };
+            let fault = Fault::Unreached {
+                peer,
+                detail: "timed out".to_owned(),
+                evidence: Evidence::NoAnswer,
+            };
             self.0[layer].problems.push(Problem::new(&from.to_string(), SERVICES[layer], fault));
         }
         self
@@ -70,7 +74,10 @@ impl Cluster {
 
     fn unchecked(&mut self, host: char) -> &mut Self {
         for health in &mut self.0 {
-            health.hosts.entry(host.to_string()).and_modify(|it| *it = Err("no answer".into()));
+            health
+                .hosts
+                .entry(host.to_string())
+                .and_modify(|it| *it = Err(Unusable::silent("no answer")));
             health.topology.working.remove(&host.to_string());
         }
         self
@@ -90,7 +97,11 @@ impl Cluster {
 }
 
 fn lacks(dependency: &str) -> Fault {
-    Fault::CutOff { from: dependency.to_owned(), detail: "refused".to_owned() }
+    Fault::CutOff {
+        from: dependency.to_owned(),
+        detail: "refused".to_owned(),
+        evidence: Evidence::Refused,
+    }
 }
 
 #[test]
@@ -181,7 +192,7 @@ fn gives_one_edit_for_all_hosts_that_a_quorum_lacks() {
     for host in ['a', 'b'] {
         it.unchecked(host).reached_by_none(&[ETCD, API, BALANCER], host);
     }
-    it.0[ETCD].hosts.insert("b".to_owned(), Err("no route".into()));
+    it.0[ETCD].hosts.insert("b".to_owned(), Err(Unusable::silent("no route")));
     it.cuts(ETCD, "c", "ab").fails(ETCD, "c", &Fault::NoQuorum);
     let found = it.shows(&["a, b cannot be checked: the hosts are down or cut off"], "FFA FF. FF.");
     let edit = "`lost_hosts = [\"a\", \"b\"]` and `restore = { generation = 1, from";
@@ -217,4 +228,37 @@ fn names_zone_whose_hosts_are_all_down() {
         &Fault::NoQuorum,
     );
     it.shows(&["the zone south is down or cut off: b, c cannot be checked"], "AFF .FF .F.");
+}
+
+#[test]
+fn blames_no_firewall_for_rejected_health_checks() {
+    let mut cluster = Cluster::healthy();
+    for problem in &mut cluster.cuts(BALANCER, "b", "ac").0[BALANCER].problems {
+        if let Fault::Unreached { evidence, .. } = &mut problem.fault {
+            *evidence = Evidence::FailedCheck;
+        }
+    }
+    let causes = diagnose(&[Layer { health: &cluster.0[BALANCER], lacks_api: false }]).causes;
+    assert!(causes[0].title.contains("gets no passing health check"), "{causes:?}");
+    assert!(causes.iter().all(|it| !it.action.contains("firewall")), "{causes:?}");
+}
+
+#[test]
+fn advises_apply_for_host_that_has_missed_a_change() {
+    let mut cluster = Cluster::healthy();
+    let health = &mut cluster.fails(API, "a", &lacks("the endpoint")).0[API];
+    health.note_missed_change(&["a".to_owned()]);
+    let action = &diagnose(&[Layer { health, lacks_api: false }]).causes[0].action;
+    assert!(action.ends_with("Run `terraform apply`.") && !action.contains("firewall"), "{action}");
+}
+
+#[test]
+fn advises_lost_hosts_only_for_silent_host() {
+    for (reason, is_advised) in
+        [(Unusable::silent("no answer"), true), ("the key was rejected".into(), false)]
+    {
+        let health = &Health { hosts: [("a".to_owned(), Err(reason))].into(), ..Health::default() };
+        let causes = diagnose(&[Layer { health, lacks_api: false }]).causes;
+        assert_eq!(causes[0].action.contains("lost_hosts"), is_advised, "{causes:?}");
+    }
 }

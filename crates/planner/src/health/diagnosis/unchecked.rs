@@ -72,7 +72,9 @@ impl<'a> Builder<'a> {
                     .collect();
                 let machine = if addresses.iter().any(|address| reached.contains(address)) {
                     Machine::Running
-                } else if addresses.iter().any(|address| missed.contains(address)) {
+                } else if reason.is_silent
+                    && addresses.iter().any(|address| missed.contains(address))
+                {
                     Machine::Down
                 } else {
                     Machine::Unknown
@@ -94,7 +96,10 @@ impl<'a> Builder<'a> {
                 down.retain(|zone| health.topology.zones.get(host) != Some(*zone));
             }
         }
-        for running in unchecked.iter().filter(|host| host.machine == Machine::Running) {
+        for running in unchecked
+            .iter()
+            .filter(|host| host.machine == Machine::Running || !host.reason.is_silent)
+        {
             down.retain(|zone| running.zone != Some(*zone));
         }
         if has_contact { down } else { BTreeSet::new() }

@@ -20,7 +20,7 @@ impl Machine {
         let all: BTreeSet<_> = groups.iter().flat_map(|it| &it.hosts).collect();
         let hosts = List(&Vec::from_iter(&all)).to_string();
         let replace = format!(
-            "If a machine is gone for good, replace or remove its entry, and set {} in the same edit.",
+            "If a machine is gone for good, the way out is an apply in which its entry is replaced or removed, and {} is set.",
             lost_hosts(all.iter().copied())
         );
         let (verdict, action) = match self {
@@ -38,7 +38,10 @@ impl Machine {
                     "Correct the problem above. Connections still reach {hosts}, so no machine has to be replaced."
                 ),
             ),
-            Self::Unknown => ("", format!("Correct the problem above. {replace}")),
+            Self::Unknown if groups.iter().all(|it| it.reason.is_silent) => {
+                ("", format!("Correct the problem above. {replace}"))
+            }
+            Self::Unknown => ("", "Correct the problem above.".to_owned()),
         };
         let details = match groups {
             [only] => vec![only.reason.to_string()],

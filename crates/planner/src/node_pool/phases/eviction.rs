@@ -1,5 +1,6 @@
 //! The policy of a drain: the pods that must leave a node, the way to remove each, and the meaning of the API server's answers.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::kubernetes::{Pod, Status};
@@ -16,6 +17,18 @@ pub struct DrainPolicy {
     pub timeout: Duration,
     /// True to also evict pods that have no controller, and to delete all remaining pods after the timeout.
     pub force: bool,
+    /// The place where the user sets these two values.
+    pub options: Options,
+}
+
+/// The way in which the user configures a drain, for the advice of its errors.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Options {
+    /// The attribute `drain`.
+    #[default]
+    Attributes,
+    /// The options of a command.
+    Flags,
 }
 
 /// One observation of a drain in progress.
@@ -63,29 +76,68 @@ pub enum Answer {
 }
 
 /// The reason why a drain fails.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Blocker {
     /// Nothing would replace the pods after an eviction.
-    #[error(
-        "these pods have no controller that would recreate them. Delete them, or set `drain.force = true`"
-    )]
     NoController,
-    /// The apply must stop.
-    #[error("the apply was interrupted or reached its limit in `timeouts`")]
+    /// The apply or the command must stop.
     Stopped,
     /// The pods did not leave in time.
-    #[error(
-        "the pods were still there after `drain.timeout`. Check `kubectl get poddisruptionbudgets -A`, raise `drain.timeout`, or set `drain.force = true`"
-    )]
     TimedOut,
     /// Several disruption budgets select the pod.
-    #[error(
-        "more than one PodDisruptionBudget selects the pod, so Kubernetes cannot evict it. Correct the selectors that `kubectl describe poddisruptionbudgets -A` shows, or set `drain.force = true`"
-    )]
     SeveralBudgets,
     /// The API server rejected the request, usually for an admission webhook. The field is its message.
-    #[error("the API server rejected the request: {0}. Remove the cause, or delete the pod")]
     Rejected(String),
+}
+
+impl Blocker {
+    /// Describes the failure and the next action. `refusals` has the API server's last answer for each pod that it has not evicted, by the
+    /// pod's title.
+    pub fn explain(
+        &self,
+        pods: &[&Pod],
+        refusals: &BTreeMap<String, String>,
+        options: Options,
+    ) -> String {
+        let (timeout, force, limit) = match options {
+            Options::Attributes => ("`drain.timeout`", "set `drain.force = true`", "`timeouts`"),
+            Options::Flags => ("`--drain-timeout`", "add `--force-drain`", "`--timeout`"),
+        };
+        match self {
+            Self::NoController => format!(
+                "these pods have no controller that would recreate them. Delete them, or {force}"
+            ),
+            Self::Stopped => format!("the run was interrupted or reached its limit in {limit}"),
+            Self::TimedOut => {
+                let reasons: Vec<_> =
+                    pods.iter().map(|pod| why_it_stays(pod, refusals.get(&pod.title()))).collect();
+                format!(
+                    "the pods were still there after {timeout}. {}. Remove the cause, raise {timeout}, or {force}",
+                    reasons.join(". ")
+                )
+            }
+            Self::SeveralBudgets => format!(
+                "more than one PodDisruptionBudget selects the pod, so Kubernetes cannot evict it. Correct the selectors that `kubectl describe poddisruptionbudgets -A` shows, or {force}"
+            ),
+            Self::Rejected(message) => format!(
+                "the API server rejected the request: {message}. Remove the cause, or delete the pod"
+            ),
+        }
+    }
+}
+
+fn why_it_stays(pod: &Pod, refusal: Option<&String>) -> String {
+    let (title, finalizers) = (pod.title(), &pod.metadata.finalizers);
+    match (&pod.metadata.deletion_timestamp, refusal) {
+        (Some(_), _) if !finalizers.is_empty() => {
+            format!("The pod {title} is evicted, and has the finalizers {}", finalizers.join(", "))
+        }
+        (Some(end), _) => format!("The pod {title} is evicted, and its grace period ends at {end}"),
+        (None, Some(message)) => {
+            format!("The eviction of {title} was refused: {}", message.trim_end_matches('.'))
+        }
+        (None, None) => format!("The pod {title} has not been evicted yet"),
+    }
 }
 
 /// Returns true if a drain removes the pod. Like `kubectl drain --ignore-daemonsets --delete-emptydir-data`, it skips DaemonSet pods,
@@ -158,7 +210,11 @@ mod tests {
     use super::*;
     use crate::kubernetes::{OwnerReference, Phase};
 
-    const PATIENT: DrainPolicy = DrainPolicy { timeout: Duration::from_secs(100), force: false };
+    const PATIENT: DrainPolicy = DrainPolicy {
+        timeout: Duration::from_secs(100),
+        force: false,
+        options: Options::Attributes,
+    };
     const FORCED: DrainPolicy = DrainPolicy { force: true, ..PATIENT };
 
     /// Returns the pod that the name describes. Any other name gives a pod of a ReplicaSet.
@@ -248,6 +304,26 @@ mod tests {
             assert_eq!(describe(policy.next(&drain)), "Stopped web");
             assert_eq!(policy.next(&Drain { is_node_alive: false, ..drain }), Round::Finished);
         }
+    }
+
+    #[test]
+    fn names_what_keeps_each_pod() {
+        let (web, slow, mut held) = (pod("web"), pod("terminating"), pod("held-terminating"));
+        held.metadata.finalizers = vec!["example.test/backup".to_owned()];
+        let refusals =
+            [(web.title(), "The disruption budget web-pdb needs 2 healthy pods.".to_owned())]
+                .into();
+        let text = Blocker::TimedOut.explain(&[&web, &slow, &held], &refusals, Options::Flags);
+        for part in [
+            "budget web-pdb",
+            "grace period ends at 2026",
+            "finalizers example.test/backup",
+            "--force-drain",
+        ] {
+            assert!(text.contains(part), "{text}");
+        }
+        let text = Blocker::TimedOut.explain(&[&slow], &BTreeMap::new(), Options::Flags);
+        assert!(!text.to_lowercase().contains("budget") && !text.contains("drain."), "{text}");
     }
 
     #[test]

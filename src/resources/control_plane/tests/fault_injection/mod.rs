@@ -35,7 +35,8 @@ use crate::resources::control_plane::ControlPlane;
 use crate::tests::fake_engine::{self, Fixture, Terraform, scenarios};
 
 /// The addresses at which the provider reaches the nodes.
-const HOSTS: [&str; 5] = ["192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4", "192.0.2.5"];
+pub(crate) const HOSTS: [&str; 5] =
+    ["192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4", "192.0.2.5"];
 
 /// The Kubernetes versions that are available for download.
 const VERSIONS: [&str; 3] = ["1.34.4", "1.34.5", "1.35.4"];
@@ -282,6 +283,11 @@ mod soak {
 fn with_bundle(recover_from: &Json) -> Json {
     let more = json!({"recovery_recipients": [RECIPIENT], "recover_from": recover_from});
     spec("a1 b2 c3", &more)
+}
+
+/// Returns a configuration of three nodes that have the keys of their `recover_from`.
+pub(crate) fn with_own_bundle() -> Json {
+    with_bundle(&json!(*BUNDLE))
 }
 
 /// The second recovery must not overwrite the files that the first one moved aside.
