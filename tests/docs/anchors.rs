@@ -12,6 +12,7 @@ const FILES: &str = "/terraform-provider-ha/blob/main/";
 fn resolves_links_of_pages() {
     let mut pages = files(&["docs/", "examples/", "modules/"], &["md"]);
     pages.extend(["README", "ARCHITECTURE", "CHANGELOG", "CONTRIBUTING"].map(with_extension));
+    pages.push(with_extension("tests/README"));
     let (mut count, mut broken) = (0, Vec::new());
     for page in pages {
         let path = repository().join(&page);
