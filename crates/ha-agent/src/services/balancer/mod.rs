@@ -1,33 +1,33 @@
-//! The agent's part of a load balancer (ADR 0022 and 0031).
+//! The agent's part of a load balancer (ADR 0022 and 0031): a monitor that runs next to the proxy, which is HAProxy or Nginx.
 //!
-//! `service` is the monitor that runs next to the proxy. It checks the backends, and steers the proxy through `haproxy`, or through `nginx`
-//! and `health`. `sockets` lists and closes connections, and `workers` lists the proxy's processes. `nginx_start` gives Nginx a socket for
-//! an address that another node may hold.
+//! `service` starts the monitor, which has two jobs. They communicate through `shared`.
 //!
-//! With a virtual IP, the monitor also runs `failover`, which uses these modules:
+//! - `backends` checks the backends, and applies the results to the proxy through `haproxy`, or through `nginx` and `nginx_health`.
+//! - `failover` runs only with a virtual IP. Its documentation says when the virtual IP moves.
 //!
-//! - `peers` exchanges this node's state with the other nodes, including the list of its `clients`.
-//! - `standing` decides whether this node should leave the virtual IP to another.
-//! - `pulse` detects a frozen keepalived, and `rank` sets keepalived's priority.
-//! - `waking` makes clients reconnect after the virtual IP has moved here, with the packets that `tickle` sends.
-//! - `leftovers` closes this node's connections after the virtual IP has moved away.
+//! `sockets` lists and closes connections, and `workers` lists the proxy's processes. `nginx_start` gives Nginx a socket for a virtual IP
+//! that is on another node.
+//!
+//! # When connections are closed
+//!
+//! - A backend has fallen behind: it has passed no check while another backend has passed five in a row, or sixteen if the other backend
+//!   may have had the same failure or is still recovering (see `proxy::routing`). The monitor then cuts the backend: it closes the proxy's
+//!   connections to it (see `cut_schedule`). A failed check alone cuts nothing, so the clients stay connected if all backends fail.
+//! - The virtual IP has moved to this node. The monitor resets the connections that clients had to the previous holder.
+//! - The virtual IP has moved away. The monitor closes this node's remaining connections after 10 s or more.
+//!
+//! A backend whose host does not reach Kubernetes Services is only withheld: it gets no new connections, but keeps the existing ones.
 
-mod clients;
-mod cuts;
+mod backends;
+mod cut_schedule;
 mod failover;
 mod haproxy;
-mod health;
-mod leftovers;
 mod nginx;
+mod nginx_health;
 mod nginx_start;
-mod peers;
-mod pulse;
-mod rank;
 mod service;
+mod shared;
 mod sockets;
-mod standing;
-mod tickle;
-mod waking;
 mod workers;
 
 pub(crate) use self::nginx_start::start_nginx;

@@ -14,7 +14,7 @@ use formats::nginx::{backends, mark, marked};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 
-use super::health::Health;
+use super::nginx_health::Health;
 use super::workers;
 use crate::host::log::log;
 use crate::services::daemon::write;
@@ -27,78 +27,99 @@ pub(super) struct Nginx {
     /// The source configuration, with all backends enabled.
     source: String,
     /// The runtime directory of Nginx.
-    run: PathBuf,
+    run_dir: PathBuf,
     pub(super) health: Health,
     /// The backends that pass their checks again, but that the running configuration still marks as down.
     pub(super) reserve: BTreeSet<SocketAddr>,
-    /// True if Nginx has been told to reload since its configuration was last written.
-    is_reported: bool,
+    /// True until Nginx has been told to reload the configuration that was last written.
+    needs_reload: bool,
 }
 
 /// Returns the path of the configuration copy that Nginx reads.
-pub(super) fn running(run: &Path) -> PathBuf {
-    run.join("nginx.conf")
+pub(super) fn running_config(run_dir: &Path) -> PathBuf {
+    run_dir.join("nginx.conf")
 }
 
 impl Nginx {
     /// Creates the state. Backends that the running configuration marks as failing stay down until they pass their checks.
-    pub(super) fn new(source: String, checks: Checks, run: PathBuf) -> Self {
-        let before = fs::read_to_string(running(&run)).unwrap_or_default();
+    pub(super) fn new(source: String, checks: Checks, run_dir: PathBuf) -> Self {
+        let before = fs::read_to_string(running_config(&run_dir)).unwrap_or_default();
         let health = Health::new(checks, backends(&source), &marked(&before), Instant::now());
-        Self { source, run, health, reserve: BTreeSet::new(), is_reported: false }
+        Self { source, run_dir, health, reserve: BTreeSet::new(), needs_reload: true }
     }
 
     /// Updates the running configuration, and returns true if Nginx has to reload it. Reads the file on every call, because Nginx may have
     /// restarted with all backends enabled.
-    pub(super) fn steer(&mut self, withheld: &BTreeSet<SocketAddr>) -> bool {
-        let path = running(&self.run);
+    pub(super) fn update(&mut self, withheld: &BTreeSet<SocketAddr>) -> bool {
+        let path = running_config(&self.run_dir);
         // The file does not exist while Nginx is not running.
-        let Ok(found) = fs::read_to_string(&path) else { return false };
-        let pid_file = self.run.join("pid");
+        let Ok(current) = fs::read_to_string(&path) else { return false };
+        let pid_file = self.run_dir.join("pid");
         let count_workers = || workers::list(&pid_file).map_or(0, |workers| workers.len());
-        let wanted = self.render(&found, withheld, count_workers, Instant::now());
-        if found != wanted {
+        let wanted = self.render(&current, withheld, count_workers, Instant::now());
+        let has_changed = current != wanted;
+        if has_changed {
             if let Err(error) = write(&path, wanted.as_bytes()) {
                 log(&format!("cannot write {}: {error}", path.display()));
                 return false;
             }
-            self.is_reported = false;
+            self.needs_reload = true;
         }
-        self.is_reported = self.is_reported || self.report().is_some();
-        found != wanted
+        if self.needs_reload && self.reload().is_some() {
+            self.needs_reload = false;
+        }
+        has_changed
     }
 
-    /// Chooses the reserve, and returns the configuration that Nginx should run instead of `found`.
+    /// Chooses the reserve, and returns the configuration that Nginx should run instead of `current`.
     fn render(
         &mut self,
-        found: &str,
+        current: &str,
         withheld: &BTreeSet<SocketAddr>,
         count_workers: impl FnOnce() -> usize,
         now: Instant,
     ) -> String {
-        let all = backends(&self.source);
-        let mut out = self.health.out();
-        if !all.is_subset(&(&out | withheld)) {
-            out.extend(withheld);
+        let mut excluded = self.health.excluded();
+        if self.has_backend_besides(&excluded, withheld) {
+            excluded.extend(withheld);
         }
-        self.reserve = marked(found);
-        self.reserve.retain(|at| self.health.has_just_recovered(*at, now));
-        let is_needed = all.is_subset(&(&out | &self.reserve));
-        if !self.reserve.is_empty() && (is_needed || count_workers() < MANY_WORKERS) {
-            self.reserve.clear();
+
+        self.reserve = marked(current);
+        self.reserve.retain(|backend| self.health.has_just_recovered(*backend, now));
+        if !self.reserve.is_empty() {
+            let is_reserve_needed = !self.has_backend_besides(&excluded, &self.reserve);
+            if is_reserve_needed || count_workers() < MANY_WORKERS {
+                self.reserve.clear();
+            }
         }
-        mark(&self.source, &(&self.health.failing() | &self.reserve), &(&out | &self.reserve))
+
+        let mut down = self.health.down();
+        down.extend(&self.reserve);
+        excluded.extend(&self.reserve);
+        mark(&self.source, &down, &excluded)
+    }
+
+    /// Returns true if a backend is in neither of the two sets.
+    fn has_backend_besides(
+        &self,
+        first: &BTreeSet<SocketAddr>,
+        second: &BTreeSet<SocketAddr>,
+    ) -> bool {
+        backends(&self.source).iter().any(|it| !first.contains(it) && !second.contains(it))
     }
 
     /// Sends SIGHUP to Nginx so that it reloads. Returns `None` if Nginx is not running yet.
-    fn report(&self) -> Option<()> {
-        let number = fs::read_to_string(self.run.join("pid")).ok()?;
-        let process = Pid::from_raw(number.trim().parse().ok()?)?;
+    fn reload(&self) -> Option<()> {
+        let pid = fs::read_to_string(self.run_dir.join("pid")).ok()?;
+        let process = Pid::from_raw(pid.trim().parse().ok()?)?;
         // The PID may have been reused by another process.
-        let line = fs::read(format!("/proc/{}/cmdline", process.as_raw_nonzero())).ok()?;
-        let config = running(&self.run).display().to_string();
-        let is_nginx = line.windows(config.len()).any(|it| it == config.as_bytes());
-        if is_nginx { kill_process(process, Signal::HUP).ok() } else { None }
+        let command_line = fs::read(format!("/proc/{}/cmdline", process.as_raw_nonzero())).ok()?;
+        let config = running_config(&self.run_dir).display().to_string();
+        let is_nginx = command_line.windows(config.len()).any(|it| it == config.as_bytes());
+        if !is_nginx {
+            return None;
+        }
+        kill_process(process, Signal::HUP).ok()
     }
 }
 
@@ -135,7 +156,11 @@ mod tests {
             for _ in 0..seconds {
                 self.now += Duration::from_secs(1);
                 for number in [1, 2] {
-                    self.nginx.health.note(address(number), passing.contains(&number), self.now);
+                    self.nginx.health.record_check(
+                        address(number),
+                        passing.contains(&number),
+                        self.now,
+                    );
                 }
                 let next = self.nginx.render(&self.config, &[].into(), || self.workers, self.now);
                 self.workers += usize::from(next != self.config);
@@ -182,20 +207,20 @@ mod tests {
         let source = format!("{}\n{}\n", server(a), server(b));
         let checks = Checks::of_api_servers(String::new());
         let mut nginx = Nginx::new(source.clone(), checks.clone(), run.clone());
-        nginx.health.leave_behind(a, b, now);
-        nginx.steer(&[].into());
-        assert!(!running(&run).exists(), "Nginx does not run");
+        nginx.health.record_cut(a, b, now);
+        nginx.update(&[].into());
+        assert!(!running_config(&run).exists(), "Nginx does not run");
         // Simulate the start of Nginx.
-        fs::write(running(&run), &source).unwrap();
+        fs::write(running_config(&run), &source).unwrap();
         // The last backend that is up is never withheld.
-        nginx.steer(&[b].into());
-        let out = || marked(&fs::read_to_string(running(&run)).unwrap());
+        nginx.update(&[b].into());
+        let out = || marked(&fs::read_to_string(running_config(&run)).unwrap());
         assert_eq!(out(), [a].into());
         // The marks also survive a restart of the service with a new configuration.
         let mut next = Nginx::new(format!("# new\n{source}"), checks, run.clone());
-        next.steer(&[].into());
+        next.update(&[].into());
         assert_eq!(out(), [a].into());
-        assert!(fs::read_to_string(running(&run)).unwrap().starts_with("# new\n"));
-        assert!(!next.is_reported, "no process has this file");
+        assert!(fs::read_to_string(running_config(&run)).unwrap().starts_with("# new\n"));
+        assert!(next.needs_reload, "no process has this file");
     }
 }

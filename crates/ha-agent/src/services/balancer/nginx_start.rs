@@ -18,9 +18,9 @@ use crate::options::Balancer;
 
 const PROGRAM: &str = "/usr/sbin/nginx";
 /// The environment variable that lists inherited sockets: descriptor numbers, each followed by `;`.
-const SOCKETS: &str = "NGINX";
+const SOCKETS_VARIABLE: &str = "NGINX";
 /// The listen backlog, which is the default of Nginx.
-const WAITING: i32 = 511;
+const BACKLOG: i32 = 511;
 
 /// Replaces this process with Nginx. Returns only on failure.
 pub(crate) fn start_nginx(args: &Balancer) -> io::Error {
@@ -32,15 +32,15 @@ pub(crate) fn start_nginx(args: &Balancer) -> io::Error {
     let numbers: String = sockets.iter().map(number).collect();
     let error = Command::new(PROGRAM)
         .arg("-c")
-        .arg(super::nginx::running(&args.run))
-        .env(SOCKETS, numbers)
+        .arg(super::nginx::running_config(&args.run))
+        .env(SOCKETS_VARIABLE, numbers)
         .exec();
     io::Error::new(error.kind(), format!("cannot run {PROGRAM}: {error}"))
 }
 
 fn prepare(args: &Balancer) -> io::Result<Vec<OwnedFd>> {
     let config = fs::read_to_string(&args.config)?;
-    fs::write(super::nginx::running(&args.run), &config)?;
+    fs::write(super::nginx::running_config(&args.run), &config)?;
     for entry in fs::read_dir(&args.run)? {
         let path = entry?.path();
         // A killed Nginx leaves its Unix socket behind, and the next Nginx could not bind to that path.
@@ -68,7 +68,7 @@ fn bind(address: SocketAddr) -> io::Result<OwnedFd> {
         sockopt::set_ipv6_freebind(&socket, true)?;
     }
     rustix::net::bind(&socket, &address)?;
-    rustix::net::listen(&socket, WAITING)?;
+    rustix::net::listen(&socket, BACKLOG)?;
     Ok(socket)
 }
 

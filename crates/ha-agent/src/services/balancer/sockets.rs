@@ -26,8 +26,8 @@ const TCP: u8 = 6;
 const ESTABLISHED: u32 = 1 << 1;
 
 /// The sizes of `nlmsghdr` and `inet_diag_sockid`.
-const HEADER: usize = 16;
-const ID: usize = 48;
+const HEADER_BYTES: usize = 16;
+const ID_BYTES: usize = 48;
 
 /// An established connection.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub(super) struct Connection {
     pub(super) local: SocketAddr,
     pub(super) remote: SocketAddr,
     user: u32,
-    id: [u8; ID],
+    id: [u8; ID_BYTES],
 }
 
 /// Lists the connections that a listener on `local` has accepted, or has yet to accept.
@@ -45,7 +45,7 @@ pub(super) fn accepted_at(local: SocketAddr) -> io::Result<Vec<Connection>> {
 }
 
 /// Closes the connections that the workers of a proxy have to `backend`. `pid_file` names their master process.
-pub(super) fn close_those_of_proxy(pid_file: &Path, backend: SocketAddr) -> io::Result<()> {
+pub(super) fn close_proxy_connections(pid_file: &Path, backend: SocketAddr) -> io::Result<()> {
     let mut all = list(backend.ip(), [0, backend.port()])?;
     all.retain(|it| it.remote == backend && it.user != 0);
     // The workers of a local host have the user of this process, which may not close sockets.
@@ -65,19 +65,24 @@ pub(super) fn close(connection: &Connection) -> io::Result<()> {
     }
 }
 
-/// Lists the connections of the family of `like` that have this local and remote port. 0 stands for any port.
-fn list(like: IpAddr, [local, remote]: [u16; 2]) -> io::Result<Vec<Connection>> {
-    let mut id = [0; ID];
+/// Lists the connections of the address family of `sample_ip` that have this local and remote port. 0 stands for any port.
+fn list(sample_ip: IpAddr, [local, remote]: [u16; 2]) -> io::Result<Vec<Connection>> {
+    let mut id = [0; ID_BYTES];
     id[..4].copy_from_slice(&[local.to_be_bytes(), remote.to_be_bytes()].concat());
-    call(LIST, DUMP, like, &id)
+    call(LIST, DUMP, sample_ip, &id)
 }
 
 /// Sends an `inet_diag_req_v2`, and returns the connections in the answer.
-fn call(kind: u16, flags: u16, like: IpAddr, id: &[u8; ID]) -> io::Result<Vec<Connection>> {
-    let family = if like.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+fn call(
+    kind: u16,
+    flags: u16,
+    sample_ip: IpAddr,
+    id: &[u8; ID_BYTES],
+) -> io::Result<Vec<Connection>> {
+    let family = if sample_ip.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let family = u8::try_from(family.as_raw()).map_err(io::Error::other)?;
     let body = [&[family, TCP, 0, 0][..], &ESTABLISHED.to_ne_bytes(), id].concat();
-    let length = u32::try_from(HEADER + body.len()).map_err(io::Error::other)?;
+    let length = u32::try_from(HEADER_BYTES + body.len()).map_err(io::Error::other)?;
     let request =
         [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &flags.to_ne_bytes(), &[0; 8], &body]
             .concat();
@@ -88,10 +93,10 @@ fn call(kind: u16, flags: u16, like: IpAddr, id: &[u8; ID]) -> io::Result<Vec<Co
         Some(netlink::SOCK_DIAG),
     )?;
     send(&socket, &request, SendFlags::empty())?;
-    receive(&socket, like)
+    receive(&socket, sample_ip)
 }
 
-fn receive(socket: &OwnedFd, like: IpAddr) -> io::Result<Vec<Connection>> {
+fn receive(socket: &OwnedFd, sample_ip: IpAddr) -> io::Result<Vec<Connection>> {
     let (mut buffer, mut all) = (vec![0; 32 << 10], Vec::new());
     let malformed = || io::Error::other("the kernel's list of sockets is malformed");
     loop {
@@ -99,22 +104,22 @@ fn receive(socket: &OwnedFd, like: IpAddr) -> io::Result<Vec<Connection>> {
         let mut rest = &buffer[..received];
         while let Some((length, kind)) = field(rest, 0).zip(field(rest, 4)) {
             let length = u32::from_ne_bytes(length) as usize;
-            let body = rest.get(HEADER..length).ok_or_else(malformed)?;
+            let body = rest.get(HEADER_BYTES..length).ok_or_else(malformed)?;
             if matches!(u16::from_ne_bytes(kind), DONE | ERROR) {
                 let code = field(body, 0).map_or(0, i32::from_ne_bytes);
                 return if code < 0 { Err(io::Error::from_raw_os_error(-code)) } else { Ok(all) };
             }
-            all.push(connection(body, like).ok_or_else(malformed)?);
+            all.push(parse_connection(body, sample_ip).ok_or_else(malformed)?);
             rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
         }
     }
 }
 
 /// Parses an `inet_diag_msg`.
-fn connection(message: &[u8], like: IpAddr) -> Option<Connection> {
-    let id: [u8; ID] = field(message, 4)?;
+fn parse_connection(message: &[u8], sample_ip: IpAddr) -> Option<Connection> {
+    let id: [u8; ID_BYTES] = field(message, 4)?;
     let end = |port: usize, address: usize| {
-        let address = if like.is_ipv4() {
+        let address = if sample_ip.is_ipv4() {
             field::<4>(&id, address)?.into()
         } else {
             field::<16>(&id, address)?.into()

@@ -185,11 +185,11 @@ impl<'a, C: Fn() -> Result<Credentials, Failure>> Leases<'a, C> {
             if self.leaders.borrow().is_empty() {
                 servers.clear();
             }
-            monitor.set(&servers);
-            routing.set(&servers);
-            monitor.pace(|at| at == own);
+            monitor.set_backends(&servers);
+            routing.set_backends(&servers);
+            monitor.adjust_intervals(|at| at == own);
             let events = monitor.events().await;
-            if let Some(better) = monitor.judge(events, &mut routing).get(&own)
+            if let Some(better) = monitor.record_events(events, &mut routing).get(&own)
                 && monitor.has_failed(own)
             {
                 self.kill(&format!("its API server fails its checks, but {better} passes them"))

@@ -23,16 +23,16 @@ pub(crate) use self::check::Checker;
 use self::check::{Answer, Failure};
 use crate::host::log::log;
 use crate::services::daemon::{Logged, log_once};
-use crate::services::proxy::{IDLE_PAUSE, Routing};
+use crate::services::proxy::{Routing, UNUSED_CHECK_INTERVAL};
 
 /// A backend that answers after this long was interrupted, perhaps together with the others.
 const INTERRUPTION: Duration = Duration::from_secs(1);
 
 /// The time for which the checks run at their fast interval after a backend has come into doubt.
-const HURRY: Duration = Duration::from_secs(10);
+const FAST_CHECK_PERIOD: Duration = Duration::from_secs(10);
 
-/// The number of checks in a row that each backend must have passed on time before the monitor is calm.
-const CALM: u8 = 10;
+/// The number of checks in a row that a backend must have passed on time before it counts as stable.
+const PASSES_TO_STABLE: u8 = 10;
 
 /// The length of an outage of all backends at which a monitor that backs off reaches its longest pause.
 const BACKOFF_TIME: Duration = Duration::from_secs(20);
@@ -107,11 +107,14 @@ impl Monitor {
     pub(crate) fn backing_off(self) -> Self {
         let random = ring::rand::generate(&ring::rand::SystemRandom::new());
         let [jitter] = random.map_or([0], ring::rand::Random::expose);
-        Self { outage_pause: IDLE_PAUSE + Duration::from_millis(10) * jitter.into(), ..self }
+        Self {
+            outage_pause: UNUSED_CHECK_INTERVAL + Duration::from_millis(10) * jitter.into(),
+            ..self
+        }
     }
 
     /// Replaces the backends. Those that stay keep their history.
-    pub(crate) fn set(&mut self, addresses: &[SocketAddr]) {
+    pub(crate) fn set_backends(&mut self, addresses: &[SocketAddr]) {
         self.backends.retain(|it, _| addresses.contains(it));
         for at in addresses {
             self.backends.entry(*at).or_insert_with(|| {
@@ -134,7 +137,7 @@ impl Monitor {
     }
 
     /// Sets the pause between the checks of each backend. `is_used` tells which backends may have clients.
-    pub(crate) fn pace(&self, is_used: impl Fn(SocketAddr) -> bool) {
+    pub(crate) fn adjust_intervals(&self, is_used: impl Fn(SocketAddr) -> bool) {
         let used = self.backends.iter().filter(|it| is_used(*it.0));
         let doubt = used.filter_map(|it| it.1.in_doubt_since).max();
         let checks = &self.checker.checks;
@@ -144,18 +147,20 @@ impl Monitor {
         let least = self.outage_pause.mul_f32(share);
         for (at, backend) in &self.backends {
             let pause = match doubt {
-                Some(since) if since.elapsed() < HURRY => {
+                Some(since) if since.elapsed() < FAST_CHECK_PERIOD => {
                     Duration::from_millis(checks.fast_interval)
                 }
-                None if !is_used(*at) => IDLE_PAUSE.max(Duration::from_millis(checks.interval)),
+                None if !is_used(*at) => {
+                    UNUSED_CHECK_INTERVAL.max(Duration::from_millis(checks.interval))
+                }
                 _ => Duration::from_millis(checks.interval),
             };
             backend.set_pause(pause.max(least));
         }
     }
 
-    /// Checks all backends at the fast interval, until the next call of [`Self::pace`].
-    pub(crate) fn hurry(&self) {
+    /// Checks all backends at the fast interval, until the next call of [`Self::adjust_intervals`].
+    pub(crate) fn use_fast_interval(&self) {
         let pause = Duration::from_millis(self.checker.checks.fast_interval);
         self.backends.values().for_each(|it| it.set_pause(pause));
     }
@@ -173,8 +178,8 @@ impl Monitor {
         events
     }
 
-    /// Records events. Returns the backends that should lose their clients, each with a backend that is better.
-    pub(crate) fn judge(
+    /// Records events. Returns the backends that should lose their clients, each with the passing backend that it has fallen behind.
+    pub(crate) fn record_events(
         &mut self,
         events: Vec<(SocketAddr, Event)>,
         routing: &mut Routing,
@@ -186,8 +191,9 @@ impl Monitor {
             }
             self.record(at, event, routing);
         }
-        let due =
-            |better: SocketAddr| routing.to_cut(better).into_iter().map(move |it| (it, better));
+        let due = |passing: SocketAddr| {
+            routing.backends_to_cut(passing).into_iter().map(move |it| (it, passing))
+        };
         passed.into_iter().flat_map(due).collect()
     }
 
@@ -216,13 +222,13 @@ impl Monitor {
                     log(&format!("{at} passes its check again"));
                     log_once(&mut backend.logged, None);
                 }
-                routing.pass(at, None, Instant::now());
+                routing.record_pass(at, None, Instant::now());
                 for (other, is_in_doubt) in others {
                     if was_interrupted {
-                        routing.await_longer(other, at);
+                        routing.extend_threshold(other, at);
                     }
                     if !is_in_doubt {
-                        routing.excuse(other);
+                        routing.reset_missed_checks(other);
                     }
                 }
             }
@@ -230,9 +236,11 @@ impl Monitor {
             Event::Failed(failure) => {
                 backend.has_passed = false;
                 backend.in_doubt_since.get_or_insert_with(Instant::now);
-                routing.fail(at);
-                for (other, _) in others.iter().filter(|_| failure.answer == Answer::LacksEtcd) {
-                    routing.await_longer(at, *other);
+                routing.record_failure(at);
+                if failure.answer == Answer::LacksEtcd {
+                    for (other, _) in others {
+                        routing.extend_threshold(at, other);
+                    }
                 }
                 log_once(
                     &mut backend.logged,
@@ -247,8 +255,8 @@ impl Monitor {
     }
 
     /// Returns true if all backends have passed their checks on time for a while.
-    pub(crate) fn is_calm(&self) -> bool {
-        self.backends.values().all(|it| CALM.max(self.checker.checks.rise) <= it.streak)
+    pub(crate) fn are_all_stable(&self) -> bool {
+        self.backends.values().all(|it| PASSES_TO_STABLE.max(self.checker.checks.rise) <= it.streak)
     }
 
     /// Returns true if the backend answers its checks.

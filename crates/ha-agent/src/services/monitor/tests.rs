@@ -13,8 +13,8 @@ fn healthy() -> (Monitor, Routing) {
     let mut monitor = Monitor::new(Checker::new(Checks::of_api_servers(String::new())));
     let (all, mut routing) = (['a', 'b', 'c'].map(address), Routing::default());
     monitor.backends = all.map(|it| (it, Backend::default())).into();
-    routing.set(&all);
-    monitor.judge(events("abcabc"), &mut routing);
+    routing.set_backends(&all);
+    monitor.record_events(events("abcabc"), &mut routing);
     (monitor, routing)
 }
 
@@ -39,7 +39,8 @@ fn events(text: &str) -> Vec<(SocketAddr, Event)> {
 fn cut(first: &str, then: &str) -> Option<(String, usize)> {
     let (mut monitor, mut routing) = healthy();
     let rounds = [first].into_iter().chain([then; 40]).enumerate();
-    let mut cuts = rounds.map(|(round, it)| (monitor.judge(events(it), &mut routing), round));
+    let mut cuts =
+        rounds.map(|(round, it)| (monitor.record_events(events(it), &mut routing), round));
     let (due, round) = cuts.find(|it| !it.0.is_empty())?;
     Some(("abc".chars().filter(|it| due.contains_key(&address(*it))).collect(), round))
 }
@@ -72,7 +73,7 @@ fn keeps_clients_without_better_place() {
 fn tells_failure_from_delay() {
     let (mut monitor, mut routing) = healthy();
     let mut has_failed = |text| {
-        monitor.judge(events(text), &mut routing);
+        monitor.record_events(events(text), &mut routing);
         monitor.has_failed(address('a'))
     };
     assert_eq!(["?abbbbbb", "A", "?a", "~a"].map(&mut has_failed), [false, true, true, false]);
@@ -82,7 +83,7 @@ fn tells_failure_from_delay() {
 fn withholds_only_for_better_backend() {
     let withheld = |text: &str| {
         let (mut monitor, mut routing) = healthy();
-        assert_eq!(monitor.judge(events(text), &mut routing), [].into());
+        assert_eq!(monitor.record_events(events(text), &mut routing), [].into());
         monitor.withheld()
     };
     assert_eq!(withheld("-a+b"), [address('a')].into());
@@ -95,24 +96,30 @@ fn withholds_only_for_better_backend() {
 fn checks_unused_backends_seldom() {
     let (mut monitor, mut routing) = healthy();
     let pauses = |monitor: &Monitor| {
-        monitor.pace(|it| it == address('a'));
+        monitor.adjust_intervals(|it| it == address('a'));
         monitor.backends.values().map(|it| it.pause.borrow().as_millis()).collect::<Vec<_>>()
     };
-    monitor.judge(events("B"), &mut routing);
+    monitor.record_events(events("B"), &mut routing);
     assert_eq!(pauses(&monitor), [500, 5000, 5000]);
-    monitor.judge(events("?a"), &mut routing);
+    monitor.record_events(events("?a"), &mut routing);
     assert_eq!(pauses(&monitor), [250; 3]);
 }
 
 #[test]
-fn is_calm_only_after_many_prompt_checks() {
+fn counts_as_stable_only_after_many_prompt_checks() {
     let (mut monitor, mut routing) = healthy();
-    let mut is_calm = |text: &str, times| {
-        monitor.judge(events(&text.repeat(times)), &mut routing);
-        monitor.is_calm()
+    let mut are_all_stable = |text: &str, times| {
+        monitor.record_events(events(&text.repeat(times)), &mut routing);
+        monitor.are_all_stable()
     };
-    assert_eq!([is_calm("abc", 7), is_calm("abc", 1), is_calm("-a", 1)], [false, true, true]);
-    assert_eq!([is_calm("?a", 1), is_calm("a", 10), is_calm("Bb", 10)], [false, true, false]);
+    assert_eq!(
+        [are_all_stable("abc", 7), are_all_stable("abc", 1), are_all_stable("-a", 1)],
+        [false, true, true]
+    );
+    assert_eq!(
+        [are_all_stable("?a", 1), are_all_stable("a", 10), are_all_stable("Bb", 10)],
+        [false, true, false]
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -120,13 +127,13 @@ async fn backs_off_while_nothing_passes() {
     let (monitor, mut routing) = healthy();
     let mut monitor = monitor.backing_off();
     let pause = |monitor: &Monitor| {
-        monitor.pace(|it| it == address('a'));
+        monitor.adjust_intervals(|it| it == address('a'));
         monitor.backends[&address('b')].pause.borrow().as_millis()
     };
-    monitor.judge(events("!a!b!c"), &mut routing);
+    monitor.record_events(events("!a!b!c"), &mut routing);
     assert_eq!(pause(&monitor), 250);
     tokio::time::advance(BACKOFF_TIME).await;
     assert!((4990..7600).contains(&pause(&monitor)));
-    monitor.judge(events("c"), &mut routing);
+    monitor.record_events(events("c"), &mut routing);
     assert_eq!(pause(&monitor), 500);
 }

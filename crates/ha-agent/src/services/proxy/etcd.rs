@@ -21,80 +21,90 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use super::checks;
-use super::leadership::Leadership;
-use super::members::Members;
+use super::etcd_checks;
+use super::etcd_members::Members;
+use super::leader_transfer::TransferPolicy;
 use super::pool::Pool;
-use super::routing::{INTERVAL, OUTDATED};
+use super::routing::{CHECK_INTERVAL, MAX_RESULT_AGE};
 use crate::host::log::log;
 use crate::options::EtcdProxy;
-use crate::services::daemon::{self, in_background, read_json as read, write};
+use crate::services::daemon::{self, in_background, read_json, write};
 
 /// The file in the state directory that holds [`Members`].
-const MEMBERS: &str = "members.json";
+const MEMBERS_FILE: &str = "members.json";
 
 /// The time without any passed check that counts as an outage. It is longer than an election.
-const OUTAGE: Duration = Duration::from_secs(5);
+const OUTAGE_THRESHOLD: Duration = Duration::from_secs(5);
 
 /// The time in which a healthy member usually passes a check.
-const ANSWER_TIME: Duration = Duration::from_millis(5);
+const USUAL_CHECK_DURATION: Duration = Duration::from_millis(5);
 
 /// The state that the tasks of the service share.
 pub(super) struct Proxy {
     pub(super) pool: Pool,
     /// Resumes the paused checks of unused members when a client asks for the status.
-    pub(super) asked: Notify,
+    pub(super) status_requested: Notify,
     /// The digest of the agent that this process runs.
     agent: String,
     credentials: Mutex<[String; 3]>,
     members: Mutex<Members>,
-    leadership: Mutex<Leadership>,
+    transfer_policy: Mutex<TransferPolicy>,
     /// The members that are being checked.
-    checked: Mutex<BTreeMap<SocketAddr, Checked>>,
+    checks: Mutex<BTreeMap<SocketAddr, MemberCheck>>,
+    /// True once a request through the proxy's own socket has succeeded.
     has_forwarded: AtomicBool,
 }
 
-struct Checked {
+struct MemberCheck {
     task: JoinHandle<()>,
+    /// The result of the last attempt to connect to the member.
     handshake: Option<Result<(), String>>,
 }
 
 /// Runs the service until the process is terminated.
 pub(crate) fn run_for_etcd(args: &EtcdProxy) -> io::Result<()> {
-    let settings: Settings = read(&args.settings)?;
-    let stored = args.state.join(MEMBERS);
+    let settings: Settings = read_json(&args.settings)?;
+    let stored = args.state.join(MEMBERS_FILE);
     // The configured members are enough to start with.
-    let mut members: Members = read(&stored).unwrap_or_default();
-    members.configure(&settings.members);
+    let mut members: Members = read_json(&stored).unwrap_or_default();
+    members.set_configured(&settings.members);
     let proxy = Arc::new(Proxy {
         pool: Pool::default(),
-        asked: Notify::new(),
+        status_requested: Notify::new(),
         agent: settings.agent,
         credentials: Mutex::new(settings.credentials),
         members: Mutex::new(members),
-        leadership: Mutex::default(),
-        checked: Mutex::default(),
+        transfer_policy: Mutex::default(),
+        checks: Mutex::default(),
         has_forwarded: AtomicBool::new(false),
     });
     let (clients, status) = (listen(SERVER_NAME)?, listen(STATUS_SOCKET)?);
     daemon::run(&AgentService::ETCD_PROXY, async {
-        proxy.use_members(false);
+        proxy.apply_members(false);
         let forward = async |proxy: Arc<Proxy>, client| proxy.pool.forward(client).await;
         let report = async |proxy: Arc<Proxy>, mut client: UnixStream| {
-            proxy.update_results().await;
+            proxy.refresh_outdated_results().await;
             let text = serde_json::to_vec(&proxy.status()).unwrap_or_default();
             // The client may have given up.
             let _ = client.write_all(&text).await;
         };
-        let prove = async {
-            checks::until_forwarded(&proxy).await;
+        let test_forwarding = async {
+            etcd_checks::wait_until_forwarding(&proxy).await;
             proxy.has_forwarded.store(true, Ordering::Relaxed);
+        };
+        let background_work = async {
+            tokio::join!(
+                test_forwarding,
+                proxy.apply_members_forever(),
+                proxy.watch_settings(&args.settings),
+                proxy.persist_members(&stored)
+            )
         };
         // Without one of its sockets the proxy is useless, so it exits and is started again.
         tokio::select! {
             Err(error) = accept(clients, |it| drop(tokio::spawn(forward(Arc::clone(&proxy), it)))) => log(&error.to_string()),
             Err(error) = accept(status, |it| drop(tokio::spawn(report(Arc::clone(&proxy), it)))) => log(&error.to_string()),
-            _ = async { tokio::join!(prove, proxy.follow_members(), proxy.follow_settings(&args.settings), proxy.store_members(&stored)) } => {}
+            _ = background_work => {}
         }
     })
 }
@@ -104,69 +114,70 @@ impl Proxy {
         lock(&self.members)
     }
 
-    pub(super) fn leadership(&self) -> MutexGuard<'_, Leadership> {
-        lock(&self.leadership)
+    pub(super) fn transfer_policy(&self) -> MutexGuard<'_, TransferPolicy> {
+        lock(&self.transfer_policy)
     }
 
     /// Records the election timeout of a member, or forgets it, and adapts the waits before a cut or a transfer.
-    pub(super) fn set_election(&self, at: SocketAddr, timeout: Option<Duration>) {
-        self.leadership().set_election(at, timeout);
-        let grace = self.leadership().grace();
-        self.pool.state().routing.set_grace(grace);
+    pub(super) fn set_election_timeout(&self, address: SocketAddr, timeout: Option<Duration>) {
+        self.transfer_policy().set_election_timeout(address, timeout);
+        let grace_period = self.transfer_policy().grace_period();
+        self.pool.state().routing.set_grace_period(grace_period);
     }
 
     pub(super) fn credentials(&self) -> [String; 3] {
         lock(&self.credentials).clone()
     }
 
-    pub(super) fn note_handshake(&self, at: SocketAddr, result: Result<(), String>) {
-        if let Some(checked) = lock(&self.checked).get_mut(&at) {
-            checked.handshake = Some(result);
+    pub(super) fn record_handshake(&self, address: SocketAddr, result: Result<(), String>) {
+        if let Some(check) = lock(&self.checks).get_mut(&address) {
+            check.handshake = Some(result);
         }
     }
 
     /// Gives the current members to the pool, and runs one checking task for each.
-    fn use_members(self: &Arc<Self>, is_outage: bool) {
+    fn apply_members(self: &Arc<Self>, is_outage: bool) {
         let members = self.members().in_use(is_outage);
-        self.pool.state().set(&members);
-        let mut checked = lock(&self.checked);
-        for (at, gone) in checked.extract_if(.., |it, _| !members.contains(it)) {
-            gone.task.abort();
-            self.set_election(at, None);
-            log(&format!("{at} is no longer a member"));
+        self.pool.state().set_backends(&members);
+        let mut checks = lock(&self.checks);
+        for (address, removed) in checks.extract_if(.., |it, _| !members.contains(it)) {
+            removed.task.abort();
+            self.set_election_timeout(address, None);
+            log(&format!("{address} is no longer a member"));
         }
-        for at in members {
-            checked.entry(at).or_insert_with(|| {
-                log(&format!("{at} is a member"));
-                Checked {
-                    task: tokio::spawn(checks::follow(Arc::clone(self), at)),
+        for address in members {
+            checks.entry(address).or_insert_with(|| {
+                log(&format!("{address} is a member"));
+                MemberCheck {
+                    task: tokio::spawn(etcd_checks::check_forever(Arc::clone(self), address)),
                     handshake: None,
                 }
             });
         }
     }
 
-    async fn follow_members(self: &Arc<Self>) {
+    async fn apply_members_forever(self: &Arc<Self>) {
         let began = Instant::now();
         loop {
-            sleep(INTERVAL).await;
+            sleep(CHECK_INTERVAL).await;
             let last_pass = self.pool.state().routing.last_pass().unwrap_or(began);
-            let outage = OUTAGE + self.leadership().grace();
-            self.use_members(outage <= last_pass.elapsed());
+            let threshold = OUTAGE_THRESHOLD + self.transfer_policy().grace_period();
+            let is_outage = last_pass.elapsed() >= threshold;
+            self.apply_members(is_outage);
         }
     }
 
     /// Rereads the settings file. While it is unreadable, the last settings stay in use.
-    async fn follow_settings(self: &Arc<Self>, path: &Path) {
+    async fn watch_settings(self: &Arc<Self>, path: &Path) {
         let mut has_failed = false;
         loop {
-            sleep(INTERVAL).await;
+            sleep(CHECK_INTERVAL).await;
             let path = path.to_owned();
-            let found = in_background(move || read::<Settings>(&path)).await;
+            let found = in_background(move || read_json::<Settings>(&path)).await;
             match &found {
                 Ok(settings) if settings.members != self.members().configured() => {
-                    self.members().configure(&settings.members);
-                    self.use_members(false);
+                    self.members().set_configured(&settings.members);
+                    self.apply_members(false);
                 }
                 Err(error) if !has_failed => log(&error.to_string()),
                 _ => {}
@@ -179,10 +190,10 @@ impl Proxy {
     }
 
     /// Stores the members whenever they change, and tries again after a failure.
-    async fn store_members(&self, path: &Path) {
+    async fn persist_members(&self, path: &Path) {
         let (mut stored, mut has_failed) = (None, false);
         loop {
-            sleep(INTERVAL).await;
+            sleep(CHECK_INTERVAL).await;
             let members = self.members().clone();
             if stored.as_ref() == Some(&members) {
                 continue;
@@ -199,29 +210,31 @@ impl Proxy {
     }
 
     /// Waits for fresh checks of the unused members, because the provider decides from the status whether a member may be removed.
-    async fn update_results(&self) {
+    async fn refresh_outdated_results(&self) {
         let began = Instant::now();
-        while self.pool.state().routing.has_outdated_result(began) && began.elapsed() < OUTDATED {
-            self.asked.notify_waiters();
-            sleep(ANSWER_TIME).await;
+        while self.pool.state().routing.has_outdated_result(began)
+            && began.elapsed() < MAX_RESULT_AGE
+        {
+            self.status_requested.notify_waiters();
+            sleep(USUAL_CHECK_DURATION).await;
         }
     }
 
     fn status(&self) -> Status {
         let configured = self.members().configured().to_vec();
         let pool = self.pool.state();
-        let member = |(at, checked): (&SocketAddr, &Checked)| Member {
-            address: *at,
-            handshake: checked.handshake.clone(),
-            is_passing: pool.routing.is_passing(*at),
-            connections: pool.connections(*at),
+        let member = |(address, check): (&SocketAddr, &MemberCheck)| Member {
+            address: *address,
+            handshake: check.handshake.clone(),
+            is_passing: pool.routing.is_passing(*address),
+            connections: pool.connections(*address),
         };
         Status {
             agent: self.agent.clone(),
             configured,
-            members: lock(&self.checked).iter().map(member).collect(),
+            members: lock(&self.checks).iter().map(member).collect(),
             has_forwarded: self.has_forwarded.load(Ordering::Relaxed),
-            cut: pool.cut,
+            cut: pool.cut_count,
         }
     }
 }
@@ -250,7 +263,7 @@ async fn accept(
         match listener.accept().await {
             Ok((client, _)) => serve(client),
             // The process may be out of file descriptors until connections end.
-            Err(_) => sleep(INTERVAL).await,
+            Err(_) => sleep(CHECK_INTERVAL).await,
         }
     }
 }

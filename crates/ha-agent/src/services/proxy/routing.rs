@@ -1,7 +1,8 @@
 //! The decisions of a proxy: which backend gets a new connection, and which backend loses its connections. Does no I/O.
 //!
-//! A backend is judged against the others, not against a timeout. Slow disks, busy cores or an expired certificate affect the checks of
-//! all backends alike, so they move no client.
+//! A backend is compared with the other backends, not with a timeout. Each check that one backend passes counts as a missed check for every
+//! other backend, until that backend passes a check itself. A backend with enough missed checks has fallen behind, and its connections are
+//! cut. Slow disks, busy cores or an expired certificate affect the checks of all backends alike, so they cut nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -9,43 +10,44 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The pause between two checks of a backend.
-pub(super) const INTERVAL: Duration = Duration::from_millis(250);
+/// The time between two checks of an etcd member.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A backend is left behind once another has passed this many checks in a row while it has passed none.
-const BEHIND: u8 = 5;
+/// The time between two checks of a backend that no client uses, while the used backends pass their checks on time.
+pub(crate) const UNUSED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The number of checks that takes the place of [`BEHIND`] if both backends may have had the same failure.
-const SETTLED: u8 = 16;
+/// The number of missed checks at which a backend is suspect. New connections try suspect backends last.
+const MISSES_TO_SUSPECT: u8 = 3;
 
-/// A backend that was left behind within this time needs [`SETTLED`] checks to leave another behind. Under overload, a backend recovers
-/// because it has lost its clients, and their handshakes delay the one that gets them. Moving them back would sustain the overload.
-const RECOVERY: Duration = Duration::from_secs(10);
+/// The number of missed checks at which a backend has fallen behind, and is cut.
+const MISSES_TO_CUT: u8 = 5;
 
-/// A backend that has missed this many checks of another one gets no new connections.
-const LATE: u8 = 3;
+/// The threshold that replaces [`MISSES_TO_CUT`] if the passing backend may have had the same failure, or is still recovering.
+const EXTENDED_MISSES_TO_CUT: u8 = 16;
 
-/// A backend that has failed is preferred again after this many checks in a row.
-const PROBATION: u8 = 8;
+/// The time for which a backend counts as recovering after it has fallen behind. Under overload, a backend recovers because it has lost its
+/// clients, and their handshakes delay the backend that gets them. Moving them back at once would sustain the overload.
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
 
-/// A new Raft term after this long without a passed check means a lost leader. A transfer of the leadership is much faster.
-const INTERRUPTION: Duration = Duration::from_millis(600);
+/// The number of checks that a backend must pass after it has fallen behind, before new connections prefer it again.
+const PASSES_TO_PREFER: u8 = 8;
 
-/// The pause between two checks of a backend that no client uses, while the others pass theirs on time.
-pub(crate) const IDLE_PAUSE: Duration = Duration::from_secs(5);
+/// The shortest gap between two passed checks after which a new Raft term means a lost leader. A leader transfer is much faster.
+const LEADER_LOSS_GAP: Duration = Duration::from_millis(600);
 
-/// The delay of a used backend's check after which the checks of the unused backends resume.
-const PATIENCE: Duration = Duration::from_millis(50);
+/// The delay of a used backend's check at which the paused checks of the unused backends resume.
+const OVERDUE_MARGIN: Duration = Duration::from_millis(50);
 
 /// The maximum age of a passed check in the proxy's status. A backend with an older result is checked again first.
-pub(super) const OUTDATED: Duration = INTERVAL.saturating_mul(LATE as u32);
+pub(super) const MAX_RESULT_AGE: Duration = CHECK_INTERVAL.saturating_mul(MISSES_TO_SUSPECT as u32);
 
-/// The backends, in the order of preference.
+/// The backends of a proxy, with the history of their checks.
 #[derive(Debug, Default)]
 pub(crate) struct Routing {
+    /// The backends, in the configured order of preference.
     backends: Vec<Backend>,
-    /// The time that is added to each wait before a cut, for backends that are meant to ride out longer pauses.
-    grace: Duration,
+    /// The extra wait before each cut, for an etcd whose election timeout is longer than the default.
+    grace_period: Duration,
 }
 
 #[derive(Debug)]
@@ -54,27 +56,28 @@ struct Backend {
     last_pass: Option<Instant>,
     /// The Raft term of the last passed check.
     term: Option<u64>,
+    /// True if the last check has failed.
     has_failed: bool,
-    /// The number of checks that each other backend has passed in a row since this one last passed.
-    missed: BTreeMap<SocketAddr, u8>,
-    /// The other backends that must pass [`SETTLED`] checks to leave this one behind.
-    awaited: BTreeSet<SocketAddr>,
-    /// The number of checks that this backend must still pass to be preferred again.
-    probation: u8,
-    /// The last time at which this backend had missed at least [`BEHIND`] checks that another backend passed.
+    /// The number of checks that each other backend has passed in a row since this backend last passed one.
+    missed_checks: BTreeMap<SocketAddr, u8>,
+    /// The other backends against which [`EXTENDED_MISSES_TO_CUT`] applies, until this backend passes a check.
+    extended_threshold_for: BTreeSet<SocketAddr>,
+    /// The number of checks that this backend must still pass before new connections prefer it again.
+    passes_until_preferred: u8,
+    /// The last time at which this backend had [`MISSES_TO_CUT`] missed checks or more.
     last_behind: Option<Instant>,
-    /// True if the last passed check has revealed a lost leader.
+    /// True if the last passed check has shown that etcd has lost its leader and elected a new one.
     has_lost_leader: bool,
-    pace: Pace,
+    checks: CheckState,
 }
 
 /// The state of a backend's checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Pace {
-    Steady,
-    /// The checks are paused, because the backend is unused. Checks that other backends pass meanwhile do not count against it.
-    Resting,
-    /// The first check after a pause has begun at this time.
+enum CheckState {
+    Running,
+    /// The checks are paused, because the backend is unused. It misses no checks meanwhile.
+    Paused,
+    /// The checks have resumed at this time, and none has passed yet.
     Resumed(Instant),
 }
 
@@ -85,175 +88,234 @@ impl Backend {
             last_pass: None,
             term: None,
             has_failed: false,
-            missed: BTreeMap::new(),
-            awaited: BTreeSet::new(),
-            probation: 0,
+            missed_checks: BTreeMap::new(),
+            extended_threshold_for: BTreeSet::new(),
+            passes_until_preferred: 0,
             last_behind: None,
             has_lost_leader: false,
-            pace: Pace::Steady,
+            checks: CheckState::Running,
         }
     }
 
-    /// Returns true if `other` has left this backend behind. That takes `grace` more checks than usual.
-    fn is_behind(&self, other: &Self, grace: u8) -> bool {
-        let is_doubtful = self.awaited.contains(&other.address) || other.is_recovering();
-        let enough = if is_doubtful { SETTLED } else { BEHIND }.saturating_add(grace);
-        self.missed.get(&other.address).is_some_and(|it| enough <= *it)
+    /// Returns true if this backend has missed so many of the checks that `passing` has passed that it must be cut.
+    fn is_behind(&self, passing: &Self, grace_checks: u8) -> bool {
+        let Some(&missed) = self.missed_checks.get(&passing.address) else { return false };
+        let may_share_failure = self.extended_threshold_for.contains(&passing.address);
+        let threshold = if may_share_failure || passing.is_recovering() {
+            EXTENDED_MISSES_TO_CUT
+        } else {
+            MISSES_TO_CUT
+        };
+        missed >= threshold.saturating_add(grace_checks)
     }
 
     fn is_recovering(&self) -> bool {
-        self.last_behind.zip(self.last_pass).is_some_and(|(behind, pass)| pass - behind < RECOVERY)
+        let (Some(last_behind), Some(last_pass)) = (self.last_behind, self.last_pass) else {
+            return false;
+        };
+        last_pass - last_behind < RECOVERY_TIME
     }
 
     fn is_suspect(&self) -> bool {
-        self.has_failed || self.missed.values().any(|it| LATE <= *it)
+        self.has_failed || self.missed_checks.values().any(|&missed| missed >= MISSES_TO_SUSPECT)
+    }
+
+    fn is_on_probation(&self) -> bool {
+        self.passes_until_preferred > 0
+    }
+
+    /// Returns the time since the last passed check. A pause of the checks counts as one interval.
+    fn gap_since_last_pass(&self, now: Instant) -> Option<Duration> {
+        if let CheckState::Resumed(resumed) = self.checks {
+            return Some(CHECK_INTERVAL + (now - resumed));
+        }
+        Some(now - self.last_pass?)
+    }
+
+    fn record_pass(&mut self, term: Option<u64>, grace_period: Duration, now: Instant) {
+        let gap = self.gap_since_last_pass(now);
+        let was_interrupted = gap.is_some_and(|gap| gap >= LEADER_LOSS_GAP + grace_period);
+        let is_new_term = self.term.is_some() && term > self.term;
+        self.has_lost_leader = was_interrupted && is_new_term;
+        self.last_pass = Some(now);
+        self.term = term;
+        self.has_failed = false;
+        self.checks = CheckState::Running;
+        self.passes_until_preferred = self.passes_until_preferred.saturating_sub(1);
+        self.missed_checks.clear();
+        self.extended_threshold_for.clear();
     }
 }
 
 impl Routing {
     /// Replaces the list of backends. Those that stay keep their history.
-    pub(crate) fn set(&mut self, addresses: &[SocketAddr]) {
+    pub(crate) fn set_backends(&mut self, addresses: &[SocketAddr]) {
         let mut known: BTreeMap<_, _> =
-            self.backends.drain(..).map(|it| (it.address, it)).collect();
+            self.backends.drain(..).map(|backend| (backend.address, backend)).collect();
         for address in addresses {
             let mut backend = known.remove(address).unwrap_or_else(|| Backend::new(*address));
-            backend.missed.retain(|other, _| addresses.contains(other));
+            backend.missed_checks.retain(|other, _| addresses.contains(other));
             self.backends.push(backend);
         }
     }
 
-    pub(super) fn set_grace(&mut self, grace: Duration) {
-        self.grace = grace;
+    pub(super) fn set_grace_period(&mut self, grace_period: Duration) {
+        self.grace_period = grace_period;
     }
 
-    /// Returns the number of checks that a backend passes during the grace.
+    /// Returns the number of checks that fit into the grace period.
     fn grace_checks(&self) -> u8 {
-        self.grace.as_millis().div_ceil(INTERVAL.as_millis()).try_into().unwrap_or(u8::MAX)
+        let checks = self.grace_period.as_millis().div_ceil(CHECK_INTERVAL.as_millis());
+        checks.try_into().unwrap_or(u8::MAX)
     }
 
-    /// Records a passed check, with the Raft term if the backend has reported one.
-    pub(crate) fn pass(&mut self, at: SocketAddr, term: Option<u64>, now: Instant) {
-        let behind = BEHIND.saturating_add(self.grace_checks());
-        let interruption = INTERRUPTION + self.grace;
-        let Some(own) = self.backends.iter_mut().find(|it| it.address == at) else { return };
-        let was_interrupted = match std::mem::replace(&mut own.pace, Pace::Steady) {
-            Pace::Resumed(began) => interruption <= INTERVAL + (now - began),
-            _ => own.last_pass.is_some_and(|it| interruption <= now - it),
-        };
-        let has_lost_leader = was_interrupted && own.term.is_some() && own.term < term;
-        own.probation = own.probation.saturating_sub(1);
-        own.missed.clear();
-        own.awaited.clear();
-        (own.last_pass, own.term, own.has_failed) = (Some(now), term, false);
-        own.has_lost_leader = has_lost_leader;
-        for other in
-            self.backends.iter_mut().filter(|it| it.address != at && it.pace != Pace::Resting)
-        {
-            let missed = other.missed.entry(at).or_default();
+    fn find(&self, address: SocketAddr) -> Option<&Backend> {
+        self.backends.iter().find(|backend| backend.address == address)
+    }
+
+    fn with_address(&mut self, address: SocketAddr) -> impl Iterator<Item = &mut Backend> {
+        self.backends.iter_mut().filter(move |backend| backend.address == address)
+    }
+
+    /// Records a passed check, with the Raft term if the backend has reported one. Counts it as a missed check for the other backends.
+    pub(crate) fn record_pass(&mut self, address: SocketAddr, term: Option<u64>, now: Instant) {
+        let misses_to_cut = MISSES_TO_CUT.saturating_add(self.grace_checks());
+        let grace_period = self.grace_period;
+        let Some(passing) = self.with_address(address).next() else { return };
+        passing.record_pass(term, grace_period, now);
+        let has_lost_leader = passing.has_lost_leader;
+
+        for other in &mut self.backends {
+            if other.address == address || other.checks == CheckState::Paused {
+                continue;
+            }
+            let missed = other.missed_checks.entry(address).or_default();
             *missed = missed.saturating_add(1);
-            // A backend that has missed the election too gets only one more interval.
-            if has_lost_leader && other.term < term {
-                *missed = (behind - 1).max(*missed);
+            // A member that is still in the old term may be the lost leader, so it gets only one more interval.
+            let has_missed_election = has_lost_leader && other.term < term;
+            if has_missed_election {
+                *missed = (*missed).max(misses_to_cut - 1);
             }
-            if behind <= *missed {
-                (other.probation, other.last_behind) = (PROBATION, Some(now));
+            if *missed >= misses_to_cut {
+                other.passes_until_preferred = PASSES_TO_PREFER;
+                other.last_behind = Some(now);
             }
         }
     }
 
-    /// Records a failed check.
-    pub(crate) fn fail(&mut self, at: SocketAddr) {
+    /// Records a failed check. The backend's earlier passes no longer count against the other backends.
+    pub(crate) fn record_failure(&mut self, address: SocketAddr) {
         for backend in &mut self.backends {
-            backend.has_failed |= backend.address == at;
-            backend.missed.remove(&at);
+            if backend.address == address {
+                backend.has_failed = true;
+            }
+            backend.missed_checks.remove(&address);
         }
     }
 
-    /// Returns the time at which an unused backend is due for its next check, which may be in the past. That is after [`IDLE_PAUSE`], or
-    /// as soon as the check of a used backend is overdue. A backend is used if it has clients, or is the first choice for new ones.
+    /// Resets the missed checks of a backend. For a backend that is checked less often than the others, and has no overdue check.
+    pub(crate) fn reset_missed_checks(&mut self, address: SocketAddr) {
+        for backend in self.with_address(address) {
+            backend.missed_checks.clear();
+        }
+    }
+
+    /// Makes `passing` pass [`EXTENDED_MISSES_TO_CUT`] checks before `address` is cut, because both may have had the same failure. This
+    /// lasts until `address` passes a check.
+    pub(crate) fn extend_threshold(&mut self, address: SocketAddr, passing: SocketAddr) {
+        for backend in self.with_address(address) {
+            backend.extended_threshold_for.insert(passing);
+        }
+    }
+
+    /// Lists the backends whose connections should be cut, given that `passing` has just passed a check.
     ///
-    /// Returns `None` if the backend needs a check at every interval: it is used, or it or a used backend has failed recently.
-    pub(super) fn rest_until(
+    /// After an election, the list has `passing` itself: etcd does not repeat a write that it has forwarded to the lost leader, so the
+    /// client would wait 7 s for the failure.
+    pub(crate) fn backends_to_cut(&self, passing: SocketAddr) -> Vec<SocketAddr> {
+        let Some(passing) = self.find(passing) else { return Vec::new() };
+        let mut to_cut = Vec::new();
+        for backend in &self.backends {
+            let may_have_lost_writes =
+                backend.address == passing.address && backend.has_lost_leader;
+            if may_have_lost_writes || backend.is_behind(passing, self.grace_checks()) {
+                to_cut.push(backend.address);
+            }
+        }
+        to_cut
+    }
+
+    /// Lists all backends in the order in which a new connection tries them: the healthy ones, those on probation, the suspect ones.
+    pub(super) fn connection_order(&self) -> Vec<SocketAddr> {
+        let mut backends: Vec<_> = self.backends.iter().collect();
+        backends.sort_by_key(|backend| (backend.is_suspect(), backend.is_on_probation()));
+        backends.into_iter().map(|backend| backend.address).collect()
+    }
+
+    /// Returns true if the backend has passed its last check, and keeps up with the others.
+    pub(super) fn is_passing(&self, address: SocketAddr) -> bool {
+        self.backends.iter().any(|backend| {
+            backend.address == address && backend.last_pass.is_some() && !backend.is_suspect()
+        })
+    }
+
+    /// Returns the time of the last check that any backend has passed.
+    pub(super) fn last_pass(&self) -> Option<Instant> {
+        self.backends.iter().filter_map(|backend| backend.last_pass).max()
+    }
+
+    /// Returns the time until which the checks of an unused etcd member may pause, which may be in the past. The pause ends after
+    /// [`UNUSED_CHECK_INTERVAL`], or as soon as the check of a used member is overdue. A member is used if it has clients, or is the first
+    /// choice for new ones. Returns `None` if the member needs a check at every interval.
+    ///
+    /// Only the etcd proxy pauses checks in this way, which relies on the fixed [`CHECK_INTERVAL`]. The checks of API servers have
+    /// configurable intervals, and `Monitor::adjust_intervals` slows those down.
+    pub(super) fn pause_checks_until(
         &self,
-        at: SocketAddr,
+        address: SocketAddr,
         has_clients: impl Fn(SocketAddr) -> bool,
     ) -> Option<Instant> {
-        let preferred = *self.order().first()?;
-        let is_used = |it: &Backend| it.address == preferred || has_clients(it.address);
-        let own = self.backends.iter().find(|it| it.address == at)?;
-        if is_used(own) || own.is_suspect() || 0 < own.probation {
+        let first_choice = *self.connection_order().first()?;
+        let is_used = |address| address == first_choice || has_clients(address);
+        let backend = self.find(address)?;
+        if is_used(address) || backend.is_suspect() || backend.is_on_probation() {
             return None;
         }
-        let mut until = own.last_pass? + IDLE_PAUSE;
-        for used in self.backends.iter().filter(|it| is_used(it)) {
-            until = until.min(used.last_pass.filter(|_| !used.has_failed)? + INTERVAL + PATIENCE);
+        let mut until = backend.last_pass? + UNUSED_CHECK_INTERVAL;
+        for other in &self.backends {
+            if !is_used(other.address) {
+                continue;
+            }
+            if other.has_failed {
+                return None;
+            }
+            let overdue_at = other.last_pass? + CHECK_INTERVAL + OVERDUE_MARGIN;
+            until = until.min(overdue_at);
         }
         Some(until)
     }
 
     /// Records that the checks of an unused backend are paused.
-    pub(super) fn rest(&mut self, at: SocketAddr) {
-        self.backends
-            .iter_mut()
-            .filter(|it| it.address == at)
-            .for_each(|it| it.pace = Pace::Resting);
-    }
-
-    /// Records that the checks of a backend resume.
-    pub(super) fn resume(&mut self, at: SocketAddr, now: Instant) {
-        self.backends
-            .iter_mut()
-            .filter(|it| it.address == at)
-            .for_each(|it| it.pace = Pace::Resumed(now));
-    }
-
-    /// Returns true if a backend counts as passing by a result older than [`OUTDATED`], because its checks were paused.
-    pub(super) fn has_outdated_result(&self, now: Instant) -> bool {
-        let is_old = |it: &Backend| it.last_pass.is_some_and(|time| OUTDATED <= now - time);
-        self.backends.iter().any(|it| it.pace != Pace::Steady && !it.is_suspect() && is_old(it))
-    }
-
-    /// Forgets the checks that a backend has missed, because none of its own is overdue.
-    pub(crate) fn excuse(&mut self, at: SocketAddr) {
-        self.backends.iter_mut().filter(|it| it.address == at).for_each(|it| it.missed.clear());
-    }
-
-    /// Makes `other` pass its checks for several seconds before it leaves `at` behind. This lasts until `at` passes a check.
-    pub(crate) fn await_longer(&mut self, at: SocketAddr, other: SocketAddr) {
-        for backend in self.backends.iter_mut().filter(|it| it.address == at) {
-            backend.awaited.insert(other);
+    pub(super) fn record_pause(&mut self, address: SocketAddr) {
+        for backend in self.with_address(address) {
+            backend.checks = CheckState::Paused;
         }
     }
 
-    /// Lists the backends whose connections should be cut, given that `at` has just passed a check.
-    ///
-    /// The list has `at` itself after an election: etcd does not repeat a write that it has forwarded to the lost leader, so its client
-    /// would wait 7 s for the failure.
-    pub(crate) fn to_cut(&self, at: SocketAddr) -> Vec<SocketAddr> {
-        let Some(own) = self.backends.iter().find(|it| it.address == at) else { return Vec::new() };
-        let is_due = |it: &&Backend| {
-            it.address == at && it.has_lost_leader || it.is_behind(own, self.grace_checks())
-        };
-        self.backends.iter().filter(is_due).map(|it| it.address).collect()
+    /// Records that the checks of a backend resume.
+    pub(super) fn record_resume(&mut self, address: SocketAddr, now: Instant) {
+        for backend in self.with_address(address) {
+            backend.checks = CheckState::Resumed(now);
+        }
     }
 
-    /// Lists all backends in the order in which a new connection tries them.
-    pub(super) fn order(&self) -> Vec<SocketAddr> {
-        let mut all: Vec<_> = self.backends.iter().collect();
-        all.sort_by_key(|it| (it.is_suspect(), 0 < it.probation));
-        all.into_iter().map(|it| it.address).collect()
-    }
-
-    /// Returns true if the backend has passed its last check, and keeps up with the others.
-    pub(super) fn is_passing(&self, at: SocketAddr) -> bool {
-        self.backends
-            .iter()
-            .any(|it| it.address == at && it.last_pass.is_some() && !it.is_suspect())
-    }
-
-    /// Returns the time of the last check that any backend has passed.
-    pub(super) fn last_pass(&self) -> Option<Instant> {
-        self.backends.iter().filter_map(|it| it.last_pass).max()
+    /// Returns true if a backend counts as passing by a result older than [`MAX_RESULT_AGE`], because its checks were paused.
+    pub(super) fn has_outdated_result(&self, now: Instant) -> bool {
+        self.backends.iter().any(|backend| {
+            let was_paused = backend.checks != CheckState::Running;
+            let is_old = backend.last_pass.is_some_and(|time| now - time >= MAX_RESULT_AGE);
+            was_paused && is_old && !backend.is_suspect()
+        })
     }
 }
 
@@ -262,180 +324,216 @@ impl Routing {
 mod tests {
     use super::*;
 
-    fn address(name: char) -> SocketAddr {
-        SocketAddr::from(([192, 0, 2, name as u8], 2379))
+    const NAMES: [&str; 3] = ["a", "b", "c"];
+
+    fn address(name: &str) -> SocketAddr {
+        SocketAddr::from(([192, 0, 2, name.as_bytes()[0]], 2379))
     }
 
-    fn name(address: SocketAddr) -> char {
-        "abc".chars().find(|it| self::address(*it) == address).unwrap()
+    fn name(backend: SocketAddr) -> &'static str {
+        NAMES.into_iter().find(|name| address(name) == backend).unwrap()
     }
 
-    /// Plays rounds of checks of the backends a, b and c, one interval apart. A lower-case letter passes, an upper-case letter fails,
-    /// and `+` begins a new term. Returns the first round in which each backend is cut, and the order at the end.
-    fn play(rounds: &str) -> (String, String) {
-        play_with_grace(Duration::ZERO, rounds)
-    }
+    /// Rounds of checks, one interval apart: a number of repetitions, and the events of each round.
+    type Rounds<'a> = &'a [(usize, &'a str)];
 
-    fn play_with_grace(grace: Duration, rounds: &str) -> (String, String) {
+    /// Plays rounds of checks of the backends a, b and c. Returns the first round in which each backend is cut, counted from 0, and the
+    /// order for new connections at the end.
+    fn play(grace_period: Duration, rounds: Rounds) -> (String, String) {
         let mut routing = Routing::default();
-        routing.set_grace(grace);
-        routing.set(&['a', 'b', 'c'].map(address));
+        routing.set_grace_period(grace_period);
+        routing.set_backends(&NAMES.map(address));
         let (mut now, mut term, mut cuts) = (Instant::now(), 1, BTreeMap::new());
-        for (round, checks) in rounds.split(' ').enumerate() {
-            now += INTERVAL;
-            for check in checks.chars() {
-                match check {
-                    '+' => term += 1,
-                    'A'..='C' => routing.fail(address(check.to_ascii_lowercase())),
-                    'a'..='c' => {
-                        routing.pass(address(check), Some(term), now);
-                        for cut in routing.to_cut(address(check)) {
-                            cuts.entry(name(cut)).or_insert(round);
+        let rounds = rounds.iter().flat_map(|&(count, events)| vec![events; count]);
+        for (round, events) in rounds.enumerate() {
+            now += CHECK_INTERVAL;
+            for event in events.split(", ") {
+                match &event.split(' ').collect::<Vec<_>>()[..] {
+                    ["silence"] => {}
+                    ["new", "term"] => term += 1,
+                    [names @ .., "fail" | "fails"] => {
+                        for failing in names {
+                            routing.record_failure(address(failing));
                         }
                     }
-                    _ => {}
+                    [names @ .., "pass" | "passes"] => {
+                        for passing in names {
+                            routing.record_pass(address(passing), Some(term), now);
+                            for cut in routing.backends_to_cut(address(passing)) {
+                                cuts.entry(name(cut)).or_insert(round);
+                            }
+                        }
+                    }
+                    _ => panic!("unknown event: {event}"),
                 }
             }
         }
-        let cuts: Vec<_> = cuts.iter().map(|(name, round)| format!("{name}{round}")).collect();
-        (cuts.join(" "), routing.order().into_iter().map(name).collect())
+        let cuts: Vec<_> = cuts.iter().map(|(name, round)| format!("{name} at {round}")).collect();
+        let order: Vec<_> = routing.connection_order().into_iter().map(name).collect();
+        (cuts.join(", "), order.join(" "))
     }
 
     #[track_caller]
-    fn check(rounds: &str, cuts: &str, order: &str) {
-        assert_eq!(play(rounds), (cuts.to_owned(), order.to_owned()));
+    fn check(rounds: Rounds, cuts: &str, order: &str) {
+        assert_eq!(play(Duration::ZERO, rounds), (cuts.to_owned(), order.to_owned()));
+    }
+
+    const NO_CUT: &str = "";
+    const ALL_PASS: (usize, &str) = (1, "a b c pass");
+    const ALL_PASS_A_LAST: (usize, &str) = (1, "b c a pass");
+
+    /// Checks the rounds that follow after a has fallen behind in round 5.
+    #[track_caller]
+    fn check_after_cut(rounds: Rounds, cuts: &str, order: &str) {
+        check(&[&[ALL_PASS_A_LAST, (5, "b c pass")], rounds].concat(), cuts, order);
     }
 
     #[test]
-    fn cuts_backend_that_others_leave_behind() {
-        check("bca bc bc bc bc", "", "bca");
-        check("bca bc bc bc bc bc", "a5", "bca");
-        check("bca Abc Abc Abc Abc Abc", "a5", "bca");
+    fn cuts_backend_that_falls_behind() {
+        check(&[ALL_PASS_A_LAST, (4, "b c pass")], NO_CUT, "b c a");
+        check(&[ALL_PASS_A_LAST, (5, "b c pass")], "a at 5", "b c a");
+        check(&[ALL_PASS_A_LAST, (5, "a fails, b c pass")], "a at 5", "b c a");
     }
 
     #[test]
-    fn rides_out_pause_within_grace() {
-        let cuts = |rounds: String| play_with_grace(Duration::from_secs(4), &rounds).0;
-        assert_eq!(cuts(format!("bca{} abc", " bc".repeat(20))), "");
-        assert_eq!(cuts(format!("bca{}", " bc".repeat(21))), "a21");
-        assert_eq!(cuts(format!("abc{} +abc", " -".repeat(10))), "", "a transfer ends a pause");
-        assert_eq!(cuts(format!("abc{} +bc bc", " -".repeat(20))), "a22 b21 c21");
+    fn tolerates_stall_within_grace_period() {
+        let cuts = |rounds: Rounds| play(Duration::from_secs(4), rounds).0;
+        assert_eq!(cuts(&[ALL_PASS_A_LAST, (20, "b c pass"), ALL_PASS]), NO_CUT);
+        assert_eq!(cuts(&[ALL_PASS_A_LAST, (21, "b c pass")]), "a at 21");
+        let transfer = [ALL_PASS, (10, "silence"), (1, "new term, a b c pass")];
+        assert_eq!(cuts(&transfer), NO_CUT);
+        let election = [ALL_PASS, (20, "silence"), (1, "new term, b c pass"), (1, "b c pass")];
+        assert_eq!(cuts(&election), "a at 22, b at 21, c at 21");
     }
 
     #[test]
     fn keeps_clients_when_no_backend_is_better() {
-        check("abc ABC ABC ABC ABC ABC ABC ABC", "", "abc");
-        check("abc - - - - - - - - b bc bc abc", "", "abc");
-        check("abc - - - - - abc - - - - - cba", "", "abc");
-        check("ca bC Bc bC Bc bC Bc bC Bc bC Bc bC Bc", "", "acb");
+        check(&[ALL_PASS, (7, "a b c fail")], NO_CUT, "a b c");
+        let staggered = [ALL_PASS, (8, "silence"), (1, "b passes"), (2, "b c pass"), ALL_PASS];
+        check(&staggered, NO_CUT, "a b c");
+        let stalls = [ALL_PASS, (5, "silence"), ALL_PASS, (5, "silence"), (1, "c b a pass")];
+        check(&stalls, NO_CUT, "a b c");
+        let flapping = [(1, "b passes, c fails"), (1, "b fails, c passes")].repeat(6);
+        check(&[&[(1, "c a pass")], &flapping[..]].concat(), NO_CUT, "a c b");
     }
 
     #[test]
     fn tolerates_backend_at_half_the_speed() {
-        check(&"abc bc ".repeat(20), "", "abc");
+        check(&[ALL_PASS, (1, "b c pass")].repeat(20), NO_CUT, "a b c");
     }
 
     #[test]
     fn cuts_backend_that_takes_a_second_to_answer() {
-        check(&"abc bc bc bc bc ".repeat(2), "a4", "bca");
+        check(&[ALL_PASS, (4, "b c pass")].repeat(2), "a at 4", "b c a");
     }
 
     #[test]
     fn cuts_all_connections_after_lost_leader() {
-        check("abc - - - - +BC bc bc", "a7 b6 c6", "bca");
+        let rounds = [ALL_PASS, (4, "silence"), (1, "new term, b c fail"), (2, "b c pass")];
+        check(&rounds, "a at 7, b at 6, c at 6", "b c a");
     }
 
     #[test]
     fn prefers_same_backend_after_election() {
-        check("abc - - - - +ba ba", "a5 b5 c6", "abc");
+        let rounds = [ALL_PASS, (4, "silence"), (1, "new term, b a pass"), (1, "b a pass")];
+        check(&rounds, "a at 5, b at 5, c at 6", "a b c");
     }
 
     #[test]
-    fn ignores_transfer_of_leadership() {
-        check("abc abc +abc abc", "", "abc");
+    fn ignores_leader_transfer() {
+        check(&[(2, "a b c pass"), (1, "new term, a b c pass"), ALL_PASS], NO_CUT, "a b c");
     }
 
     #[test]
     fn hesitates_to_move_clients_back() {
-        let failure = "bca bc bc bc bc bc";
-        check(&format!("{failure}{}", " a".repeat(15)), "a5", "abc");
-        check(&format!("{failure}{}", " a".repeat(16)), "a5 b21 c21", "abc");
-        // A backend that has kept up all along moves them as fast as ever, and so does one that has had time to recover.
-        check(&format!("{failure}{}", " ac".repeat(4)), "a5 b9", "cab");
-        check(&format!("{failure}{}{}", " abc".repeat(40), " a".repeat(5)), "a5 b50 c50", "abc");
+        check_after_cut(&[(15, "a passes")], "a at 5", "a b c");
+        check_after_cut(&[(16, "a passes")], "a at 5, b at 21, c at 21", "a b c");
+        // The usual threshold applies against a backend that has kept up all along, or that has had time to recover.
+        check_after_cut(&[(4, "a c pass")], "a at 5, b at 9", "c a b");
+        let recovered = [(40, "a b c pass"), (5, "a passes")];
+        check_after_cut(&recovered, "a at 5, b at 50, c at 50", "a b c");
     }
 
     #[test]
     fn prefers_backend_again_once_it_is_stable() {
-        let failure = "bca bc bc bc bc bc";
-        check(&format!("{failure}{}", " abc".repeat(7)), "a5", "bca");
-        check(&format!("{failure}{}", " abc".repeat(8)), "a5", "abc");
+        check_after_cut(&[(7, "a b c pass")], "a at 5", "b c a");
+        check_after_cut(&[(8, "a b c pass")], "a at 5", "a b c");
     }
 
     #[test]
     fn cuts_nothing_for_backend_that_returns_in_new_term() {
-        check("abc ab +ab ab ab ab ab abc abc", "c5", "abc");
+        let rounds = [
+            ALL_PASS,
+            (1, "a b pass"),
+            (1, "new term, a b pass"),
+            (4, "a b pass"),
+            (2, "a b c pass"),
+        ];
+        check(&rounds, "c at 5", "a b c");
     }
 
     /// Returns the backends a, b and c after one passed check of each, and the time of those checks.
     fn healthy() -> (Routing, Instant) {
         let (mut routing, now) = (Routing::default(), Instant::now());
-        routing.set(&['a', 'b', 'c'].map(address));
-        "abc".chars().for_each(|it| routing.pass(address(it), Some(1), now));
+        routing.set_backends(&NAMES.map(address));
+        for name in NAMES {
+            routing.record_pass(address(name), Some(1), now);
+        }
         (routing, now)
     }
 
     #[test]
-    fn rests_only_while_used_backends_pass_on_time() {
+    fn pauses_checks_only_while_used_backends_pass_on_time() {
         let (mut routing, began) = healthy();
-        let rests = |routing: &Routing, with_clients: &str| {
-            let has_clients = |it| with_clients.contains(name(it));
-            ['a', 'b', 'c'].map(|it| Some(routing.rest_until(address(it), has_clients)? - began))
+        let pauses = |routing: &Routing, with_clients: &[&str]| {
+            let has_clients = |backend| with_clients.contains(&name(backend));
+            NAMES.map(|name| Some(routing.pause_checks_until(address(name), has_clients)? - began))
         };
-        let overdue = Some(INTERVAL + PATIENCE);
-        assert_eq!(rests(&routing, ""), [None, overdue, overdue]);
-        assert_eq!(rests(&routing, "b"), [None, None, overdue]);
-        routing.pass(address('a'), Some(1), began + IDLE_PAUSE);
-        assert_eq!(rests(&routing, "a"), [None, Some(IDLE_PAUSE), Some(IDLE_PAUSE)]);
-        routing.fail(address('b'));
-        assert_eq!(rests(&routing, "a"), [None, None, Some(IDLE_PAUSE)]);
-        assert_eq!(rests(&routing, "b"), [None; 3]);
+        let until_overdue = Some(CHECK_INTERVAL + OVERDUE_MARGIN);
+        let longest = Some(UNUSED_CHECK_INTERVAL);
+        assert_eq!(pauses(&routing, &[]), [None, until_overdue, until_overdue]);
+        assert_eq!(pauses(&routing, &["b"]), [None, None, until_overdue]);
+        routing.record_pass(address("a"), Some(1), began + UNUSED_CHECK_INTERVAL);
+        assert_eq!(pauses(&routing, &["a"]), [None, longest, longest]);
+        routing.record_failure(address("b"));
+        assert_eq!(pauses(&routing, &["a"]), [None, None, longest]);
+        assert_eq!(pauses(&routing, &["b"]), [None; 3]);
     }
 
     #[test]
-    fn counts_missed_checks_only_after_rest() {
+    fn counts_missed_checks_only_after_pause() {
         let (mut routing, began) = healthy();
-        let (a, b, later) = (address('a'), address('b'), began + IDLE_PAUSE);
-        routing.rest(b);
-        (0..20).for_each(|_| routing.pass(a, Some(1), later));
+        let (a, b, later) = (address("a"), address("b"), began + UNUSED_CHECK_INTERVAL);
+        routing.record_pause(b);
+        (0..20).for_each(|_| routing.record_pass(a, Some(1), later));
         assert!(routing.is_passing(b) && routing.has_outdated_result(later));
-        routing.resume(b, later);
-        (0..LATE).for_each(|_| routing.pass(a, Some(1), later));
+        routing.record_resume(b, later);
+        (0..MISSES_TO_SUSPECT).for_each(|_| routing.record_pass(a, Some(1), later));
         assert!(!routing.is_passing(b) && !routing.has_outdated_result(later));
     }
 
     #[test]
-    fn tells_rest_from_lost_leader() {
-        for (took, is_cut) in [(Duration::ZERO, false), (INTERRUPTION, true)] {
+    fn tells_pause_from_lost_leader() {
+        for (took, is_cut) in [(Duration::ZERO, false), (LEADER_LOSS_GAP, true)] {
             let (mut routing, began) = healthy();
-            let (b, later) = (address('b'), began + IDLE_PAUSE);
-            routing.rest(b);
-            routing.resume(b, later);
-            routing.pass(b, Some(2), later + took);
-            assert_eq!(routing.to_cut(b).contains(&b), is_cut);
+            let (b, later) = (address("b"), began + UNUSED_CHECK_INTERVAL);
+            routing.record_pause(b);
+            routing.record_resume(b, later);
+            routing.record_pass(b, Some(2), later + took);
+            assert_eq!(routing.backends_to_cut(b).contains(&b), is_cut);
         }
     }
 
     #[test]
     fn forgets_checks_of_removed_backend() {
         let mut routing = Routing::default();
-        routing.set(&['a', 'b'].map(address));
-        routing.pass(address('a'), None, Instant::now());
-        for _ in 0..LATE {
-            routing.pass(address('b'), None, Instant::now());
+        routing.set_backends(&["a", "b"].map(address));
+        routing.record_pass(address("a"), None, Instant::now());
+        for _ in 0..MISSES_TO_SUSPECT {
+            routing.record_pass(address("b"), None, Instant::now());
         }
-        assert!(!routing.is_passing(address('a')));
-        routing.set(&['c', 'a'].map(address));
-        assert!(routing.is_passing(address('a')) && !routing.is_passing(address('c')));
+        assert!(!routing.is_passing(address("a")));
+        routing.set_backends(&["c", "a"].map(address));
+        assert!(routing.is_passing(address("a")) && !routing.is_passing(address("c")));
     }
 }

@@ -14,18 +14,18 @@ use tokio::net::lookup_host;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::pool::Pool;
-use super::routing::INTERVAL;
+use super::pool::{self, Pool};
+use super::routing::CHECK_INTERVAL;
 use crate::host::log::log;
 use crate::options::ApiProxy;
 use crate::services::daemon::{self, Logged, in_background, log_once, read_json};
 use crate::services::monitor::{Checker, Monitor};
 
-/// The pause between two reads of the settings file.
-const READ_PAUSE: Duration = Duration::from_secs(1);
+/// The time between two reads of the settings file.
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The pause between two lookups of the endpoint's name.
-const LOOKUP_PAUSE: Duration = Duration::from_secs(10);
+/// The time between two lookups of the endpoint's name.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs the service until the process is terminated.
 pub(crate) fn run_for_api(args: &ApiProxy) -> io::Result<()> {
@@ -35,19 +35,19 @@ pub(crate) fn run_for_api(args: &ApiProxy) -> io::Result<()> {
         .map_err(|it| io::Error::other(format!("cannot listen on {address}: {it}")))?;
     listener.set_nonblocking(true)?;
     let pool = Arc::new(Pool::default());
-    pool.state().set(&first.servers);
+    pool.state().set_backends(&first.servers);
     let (settings, endpoint) = (watch::Sender::new(first), watch::Sender::new(Vec::new()));
     daemon::run(&AgentService::API_PROXY, async {
-        let others = async {
+        let background_work = async {
             tokio::join!(
-                follow_settings(&args.settings, &settings),
-                follow_endpoint(&settings, &endpoint),
-                steer(&pool, &settings, &endpoint)
+                watch_settings(&args.settings, &settings),
+                resolve_endpoint(&settings, &endpoint),
+                check_and_cut(&pool, &settings, &endpoint)
             )
         };
         tokio::select! {
             Err(error) = accept(listener, &pool) => log(&error.to_string()),
-            _ = others => {}
+            _ = background_work => {}
         }
     })
 }
@@ -58,7 +58,7 @@ async fn accept(listener: TcpListener, pool: &Arc<Pool>) -> io::Result<()> {
     loop {
         // The process may be out of file descriptors until connections end.
         let Ok((client, _)) = listener.accept().await else {
-            sleep(INTERVAL).await;
+            sleep(CHECK_INTERVAL).await;
             continue;
         };
         // A failure only delays small writes.
@@ -69,10 +69,10 @@ async fn accept(listener: TcpListener, pool: &Arc<Pool>) -> io::Result<()> {
 }
 
 /// Rereads the settings file. While it is unreadable, the last settings stay in use.
-async fn follow_settings(path: &Path, settings: &watch::Sender<Settings>) {
+async fn watch_settings(path: &Path, settings: &watch::Sender<Settings>) {
     let mut logged = Logged::default();
     loop {
-        sleep(READ_PAUSE).await;
+        sleep(SETTINGS_INTERVAL).await;
         let path = path.to_owned();
         let read = in_background(move || read_json(&path)).await;
         log_once(
@@ -83,7 +83,7 @@ async fn follow_settings(path: &Path, settings: &watch::Sender<Settings>) {
 }
 
 /// Resolves the endpoint again and again. While that fails, the last addresses stay in use.
-async fn follow_endpoint(
+async fn resolve_endpoint(
     settings: &watch::Sender<Settings>,
     addresses: &watch::Sender<Vec<SocketAddr>>,
 ) {
@@ -96,12 +96,12 @@ async fn follow_endpoint(
             addresses.send_replace(found)
         });
         log_once(&mut logged, found.err().map(|it| format!("cannot resolve {name}: {it}")));
-        sleep(LOOKUP_PAUSE).await;
+        sleep(LOOKUP_INTERVAL).await;
     }
 }
 
-/// Checks the backends, orders them, and cuts the connections to those that are left behind.
-async fn steer(
+/// Checks the backends, orders them, and cuts the connections to those that have fallen behind.
+async fn check_and_cut(
     pool: &Pool,
     settings: &watch::Sender<Settings>,
     endpoint: &watch::Sender<Vec<SocketAddr>>,
@@ -110,29 +110,42 @@ async fn steer(
     let mut monitor = Monitor::new(Checker::new(checks).accepting_denial()).backing_off();
     loop {
         {
-            let (mut state, withheld) = (pool.state(), monitor.withheld());
-            let mut all = settings.borrow().servers.clone();
-            all.sort_by_key(|it| withheld.contains(it));
-            // A backend that has left the list keeps its clients for as long as it passes its checks.
-            let busy = monitor.addresses().filter(|it| 0 < state.connections(*it));
-            for address in endpoint.borrow().iter().copied().chain(busy) {
-                if !all.contains(&address) {
-                    all.push(address);
-                }
-            }
-            state.set(&all);
-            monitor.set(&all);
-            monitor.pace(|it| 0 < state.connections(it));
+            let mut state = pool.state();
+            let backends =
+                list_backends(&settings.borrow().servers, &endpoint.borrow(), &monitor, &state);
+            state.set_backends(&backends);
+            monitor.set_backends(&backends);
+            monitor.adjust_intervals(|backend| state.has_clients(backend));
         }
         let events = monitor.events().await;
         let mut state = pool.state();
-        for (at, better) in monitor.judge(events, &mut state.routing) {
-            if 0 < state.connections(at) {
-                let count = state.cut(at);
+        for (backend, passing) in monitor.record_events(events, &mut state.routing) {
+            if state.has_clients(backend) {
+                let count = state.cut(backend);
                 log(&format!(
-                    "closed {count} connections to {at}: it does not pass its checks, but {better} does"
+                    "closed {count} connections to {backend}: it does not pass its checks, but {passing} does"
                 ));
             }
         }
     }
+}
+
+/// Lists the backends in the order of preference: the API servers, with the withheld ones last, and then the endpoint's addresses.
+fn list_backends(
+    api_servers: &[SocketAddr],
+    endpoint: &[SocketAddr],
+    monitor: &Monitor,
+    state: &pool::State,
+) -> Vec<SocketAddr> {
+    let withheld = monitor.withheld();
+    let mut backends = api_servers.to_vec();
+    backends.sort_by_key(|backend| withheld.contains(backend));
+    // A backend that has left the settings keeps its clients for as long as it passes its checks.
+    let with_clients = monitor.addresses().filter(|&backend| state.has_clients(backend));
+    for backend in endpoint.iter().copied().chain(with_clients) {
+        if !backends.contains(&backend) {
+            backends.push(backend);
+        }
+    }
+    backends
 }

@@ -18,8 +18,8 @@ impl Members {
         &self.configured
     }
 
-    /// Takes the members from the settings file. Other members than before discard etcd's list, which may be from before a restore.
-    pub(super) fn configure(&mut self, members: &[SocketAddr]) {
+    /// Sets the members from the settings file. If they have changed, they replace etcd's list, which may be from before a restore.
+    pub(super) fn set_configured(&mut self, members: &[SocketAddr]) {
         let set = |list: &[SocketAddr]| list.iter().copied().collect::<BTreeSet<_>>();
         if set(members) != set(&self.configured) {
             self.reported = set(members);
@@ -27,8 +27,8 @@ impl Members {
         self.configured = members.to_vec();
     }
 
-    /// Takes the list that the member `from` has reported. A list without that member has addresses that are not meant for this host.
-    pub(super) fn report(&mut self, from: SocketAddr, members: Vec<SocketAddr>) {
+    /// Sets the list that the member `from` has reported. Ignores a list without `from`, whose addresses are not meant for this host.
+    pub(super) fn set_reported(&mut self, from: SocketAddr, members: Vec<SocketAddr>) {
         if members.contains(&from) {
             self.reported = members.into_iter().collect();
         }
@@ -36,10 +36,13 @@ impl Members {
 
     /// Lists the members to use, in the order of preference. During an outage, the configured members are tried as well.
     pub(super) fn in_use(&self, is_outage: bool) -> Vec<SocketAddr> {
-        let configured =
-            self.configured.iter().filter(|it| is_outage || self.reported.contains(it));
-        let others = self.reported.iter().filter(|it| !self.configured.contains(it));
-        configured.chain(others).copied().collect()
+        let mut members = self.configured.clone();
+        if !is_outage {
+            members.retain(|member| self.reported.contains(member));
+        }
+        let added = self.reported.iter().filter(|member| !self.configured.contains(member));
+        members.extend(added);
+        members
     }
 }
 
@@ -53,8 +56,8 @@ mod tests {
 
     fn replaced() -> Members {
         let mut members = Members::default();
-        members.configure(&addresses(&[3, 1, 2]));
-        members.report(addresses(&[2])[0], addresses(&[4, 2, 3]));
+        members.set_configured(&addresses(&[3, 1, 2]));
+        members.set_reported(addresses(&[2])[0], addresses(&[4, 2, 3]));
         members
     }
 
@@ -67,16 +70,16 @@ mod tests {
     #[test]
     fn discards_list_of_etcd_only_for_other_members() {
         let mut members = replaced();
-        members.configure(&addresses(&[2, 3, 1]));
+        members.set_configured(&addresses(&[2, 3, 1]));
         assert_eq!(members.in_use(false), addresses(&[2, 3, 4]));
-        members.configure(&addresses(&[5]));
+        members.set_configured(&addresses(&[5]));
         assert_eq!(members.in_use(false), addresses(&[5]));
     }
 
     #[test]
     fn ignores_list_without_its_sender() {
         let mut members = replaced();
-        members.report(addresses(&[2])[0], addresses(&[7, 8]));
+        members.set_reported(addresses(&[2])[0], addresses(&[7, 8]));
         assert_eq!(members, replaced());
     }
 
