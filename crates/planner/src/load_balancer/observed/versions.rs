@@ -130,7 +130,8 @@ mod tests {
         let check = |spec: Spec, version: &str, expected: &str| {
             let it = Desired::new(spec).unwrap();
             // The packages have just been installed.
-            let mut seen = observed(&it, "lb1:uDaG lb2:uDaG");
+            let mut seen =
+                observed(&it, "lb1 unfinished, unconfigured; lb2 unfinished, unconfigured");
             for node in seen.nodes.values_mut() {
                 let Node::Seen(facts) = node else { panic!() };
                 facts.versions.haproxy = Version::of_package(version);

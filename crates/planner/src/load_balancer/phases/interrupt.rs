@@ -84,36 +84,76 @@ mod tests {
     #[test]
     fn replaces_engine_one_node_at_a_time() {
         let it = nginx(with_virtual_ip());
-        check(&it, "lb1:DhG^ lb2:DhG", "validate and write the configuration on lb2");
         check(
             &it,
-            "lb1:DhG^ lb2:hG",
+            "lb1 no config, other engine serves, no saved config, holder; lb2 no config, other engine serves, no saved config",
+            "validate and write the configuration on lb2",
+        );
+        check(
+            &it,
+            "lb1 no config, other engine serves, no saved config, holder; lb2 other engine serves, no saved config",
             "stop keepalived on lb2: another node must hold the virtual IP while",
         );
-        check(&it, "lb1:DhG^ lb2:hGk", "replace HAProxy with Nginx on lb2");
-        check(&it, "lb1:DhG^ lb2:HGkt", "save the working configuration on lb2 for rollbacks");
-        check(&it, "lb1:DhG^ lb2:Hkt", "remove the HAProxy configuration and units from lb2");
-        check(&it, "lb1:DhG^ lb2:k", "validate and write the configuration on lb1");
-        check(&it, "lb1:hG^ lb2:k", "start keepalived on lb2");
         check(
             &it,
-            "lb1:hG^ lb2",
+            "lb1 no config, other engine serves, no saved config, holder; lb2 other engine serves, no saved config, keepalived stopped",
+            "replace HAProxy with Nginx on lb2",
+        );
+        check(
+            &it,
+            "lb1 no config, other engine serves, no saved config, holder; lb2 other engine stopped, no saved config, keepalived stopped, tried",
+            "save the working configuration on lb2 for rollbacks",
+        );
+        check(
+            &it,
+            "lb1 no config, other engine serves, no saved config, holder; lb2 other engine stopped, keepalived stopped, tried",
+            "remove the HAProxy configuration and units from lb2",
+        );
+        check(
+            &it,
+            "lb1 no config, other engine serves, no saved config, holder; lb2 keepalived stopped",
+            "validate and write the configuration on lb1",
+        );
+        check(
+            &it,
+            "lb1 other engine serves, no saved config, holder; lb2 keepalived stopped",
+            "start keepalived on lb2",
+        );
+        check(
+            &it,
+            "lb1 other engine serves, no saved config, holder; lb2 healthy",
             "stop keepalived on lb1: another node must hold the virtual IP while",
         );
-        check(&it, "lb1:hGk lb2", "wait for another node to hold the virtual IP");
-        check(&it, "lb1:hGk lb2:^", "replace HAProxy with Nginx on lb1");
-        check(&it, "lb1:k lb2:^", "start keepalived on lb1");
+        check(
+            &it,
+            "lb1 other engine serves, no saved config, keepalived stopped; lb2 healthy",
+            "wait for another node to hold the virtual IP",
+        );
+        check(
+            &it,
+            "lb1 other engine serves, no saved config, keepalived stopped; lb2 holder",
+            "replace HAProxy with Nginx on lb1",
+        );
+        check(&it, "lb1 keepalived stopped; lb2 holder", "start keepalived on lb1");
         // Without a virtual IP, it is enough that another node serves.
-        check(&nginx(spec()), "lb1:hG lb2:DhG", "replace HAProxy with Nginx on lb1");
+        check(
+            &nginx(spec()),
+            "lb1 other engine serves, no saved config; lb2 no config, other engine serves, no saved config",
+            "replace HAProxy with Nginx on lb1",
+        );
     }
 
     #[test]
     fn puts_back_engine_that_served() {
         let it = nginx(with_virtual_ip());
-        check(&it, "lb1:DhG^ lb2:sHGkt", "roll back lb2 to the last working configuration");
         check(
             &it,
-            "lb1:DhG^ lb2:hGke",
+            "lb1 no config, other engine serves, no saved config, holder; lb2 proxy stopped, other engine stopped, no saved config, keepalived stopped, tried",
+            "roll back lb2 to the last working configuration",
+        );
+        check(
+            &it,
+            "lb1 no config, other engine serves, no saved config, holder; lb2 other engine serves, no saved config, keepalived stopped, rolled back",
             "refuse nodes[\"lb2\"]: the proxy on lb2 did not become ready",
         );
     }
@@ -121,9 +161,21 @@ mod tests {
     #[test]
     fn keeps_last_node_with_other_engine() {
         let it = nginx(with_virtual_ip());
-        check(&it, "lb1:DsHG lb2:hG^", "start HAProxy on lb1");
+        check(
+            &it,
+            "lb1 no config, proxy stopped, other engine stopped, no saved config; lb2 other engine serves, no saved config, holder",
+            "start HAProxy on lb1",
+        );
         // A third node serves, but only the first two run keepalived.
-        check(&it, "lb1:DsHG lb2:hG^ lb3:k", "start HAProxy on lb1");
-        check(&it, "lb1:? lb2:hG^", "refuse nodes[\"lb2\"]: lb2 is the only node that serves");
+        check(
+            &it,
+            "lb1 no config, proxy stopped, other engine stopped, no saved config; lb2 other engine serves, no saved config, holder; lb3 keepalived stopped",
+            "start HAProxy on lb1",
+        );
+        check(
+            &it,
+            "lb1 unreachable; lb2 other engine serves, no saved config, holder",
+            "refuse nodes[\"lb2\"]: lb2 is the only node that serves",
+        );
     }
 }

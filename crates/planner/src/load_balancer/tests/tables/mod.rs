@@ -1,137 +1,16 @@
-//! Table tests of the planner, with one observation and its expected decision per line.
-//!
-//! A node is written `key:marks`. It is healthy and up to date except for its marks. A `-` before the key means that the node is
-//! leaving.
-//!
-//! - Record: `n` none, `u` unfinished creation, `o` outdated, `f` foreign.
-//! - Host: `p` no binaries, `c` low open-file limit, `N` no network for the virtual IP, `?` unreachable, `!` unreachable and outdated.
-//! - Files: `d` different, `D` missing. Last working copy: `g` different, `G` missing.
-//! - Proxy: `a` no service, `s` stopped, `S` starting, `x` stuck, `w` runs another configuration, `r` needs a restart to raise its
-//!   limit.
-//! - Other engine: `h` serves instead, `H` has left its files.
-//! - keepalived: `K` absent, `k` stopped, `i` outdated configuration, `v` its file has VRRP on another network, `^` holds the virtual IP.
-//! - This run: `t` tried the configuration, `e` rolled it back.
+//! Table tests of the planner. Each case has an observation, in the words of `notation`, and the beginning of the expected decision.
 
+mod notation;
 mod virtual_ip;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use self::notation::healthy;
+pub(crate) use self::notation::observed;
 use super::samples::{spec, with_virtual_ip};
 use crate::Next;
-use crate::host::{MachineId, Owner};
 use crate::load_balancer::*;
 use crate::name::Name;
-
-pub(crate) fn backend(desired: &Desired, name: &str) -> Backend {
-    let endpoint = desired.backends[&name.parse().unwrap()];
-    Backend { endpoint, is_up: true, is_drained: false, sessions: 3 }
-}
-
-pub(crate) fn fine(desired: &Desired, machine: &str) -> Facts {
-    let names = desired.backends.keys();
-    let backends = names.map(|it| (it.clone(), backend(desired, it.as_str()))).collect();
-    let has_keepalived = desired.virtual_ip.is_some();
-    Facts {
-        machine: MachineId(machine.to_owned()),
-        owner: Owner::Ours { is_current: true },
-        foreign: None,
-        has_programs: true,
-        versions: Versions::default(),
-        max_open_files: u64::MAX,
-        has_network: true,
-        moves_vrrp: false,
-        on_disk: FileState::Desired,
-        good: FileState::Desired,
-        proxy: Process::Running(Running { matches_spec: true, restart_reason: None, backends }),
-        predecessor: Predecessor::Absent,
-        keepalived: if has_keepalived {
-            Keepalived::Running { is_current: true }
-        } else {
-            Keepalived::Absent
-        },
-        holds: false,
-    }
-}
-
-fn facts(desired: &Desired, key: &str, marks: &str) -> Facts {
-    let mut it = fine(desired, key);
-    for mark in marks.chars() {
-        match mark {
-            'n' => it.owner = Owner::Unowned,
-            'u' => it.owner = Owner::Unfinished,
-            'o' => it.owner = Owner::Ours { is_current: false },
-            'f' => it.owner = Owner::Foreign("another".to_owned()),
-            'N' => it.has_network = false,
-            'v' => it.moves_vrrp = true,
-            'p' => it.has_programs = false,
-            'c' => it.max_open_files = 9_100,
-            'd' => it.on_disk = FileState::Other,
-            'D' => it.on_disk = FileState::Nothing,
-            'a' => it.proxy = Process::Absent,
-            's' => it.proxy = Process::Stopped,
-            'S' => it.proxy = Process::Starting,
-            'x' => it.proxy = Process::Stuck,
-            'w' => {
-                if let Process::Running(running) = &mut it.proxy {
-                    running.matches_spec = false;
-                }
-            }
-            'r' => {
-                if let Process::Running(running) = &mut it.proxy {
-                    running.restart_reason = Some(Reason::OpenFileLimit);
-                }
-            }
-            'h' => (it.proxy, it.predecessor) = (Process::Stopped, Predecessor::Serving),
-            'H' => it.predecessor = Predecessor::Stopped,
-            'g' => it.good = FileState::Other,
-            'G' => it.good = FileState::Nothing,
-            'K' => it.keepalived = Keepalived::Absent,
-            'k' => it.keepalived = Keepalived::Stopped,
-            'i' => it.keepalived = Keepalived::Running { is_current: false },
-            '^' => it.holds = true,
-            't' | 'e' => {}
-            other => panic!("{other}"),
-        }
-    }
-    it
-}
-
-pub(crate) fn observed(desired: &Desired, text: &str) -> Observed {
-    let (mut nodes, mut former) = (BTreeMap::new(), BTreeMap::new());
-    let (mut tried, mut failed) = (BTreeSet::new(), BTreeMap::new());
-    for word in text.split_whitespace() {
-        let (name, marks) = word.split_once(':').unwrap_or((word, ""));
-        let key: Name = name.trim_start_matches('-').parse().unwrap();
-        let node = match marks {
-            "?" => Node::Unreachable { is_current: true },
-            "!" => Node::Unreachable { is_current: false },
-            _ => Node::Seen(Box::new(facts(desired, key.as_str(), marks))),
-        };
-        if marks.contains('t') {
-            tried.insert(key.clone());
-        }
-        if marks.contains('e') {
-            failed.insert(key.clone(), "cannot bind".to_owned());
-        }
-        let map = if name.starts_with('-') { &mut former } else { &mut nodes };
-        map.insert(key, node);
-    }
-    let is_known = !text.contains('n') && !text.contains('u');
-    let (before, after) = (Some(NetworkConflicts::default()), Some(NetworkConflicts::default()));
-    let faults = BTreeMap::new();
-    Observed {
-        nodes,
-        former,
-        is_known,
-        tried,
-        failed,
-        in_grace_period: false,
-        is_listening: false,
-        before,
-        after,
-        faults,
-    }
-}
 
 pub(crate) fn reported(next: Next<Step, Refusal>) -> String {
     match next {
@@ -148,29 +27,57 @@ pub(crate) fn check(desired: &Desired, text: &str, expected: &str) {
     assert!(found.starts_with(expected), "{text}: {found}");
 }
 
-fn plain() -> Desired {
+fn without_vip() -> Desired {
     Desired::new(spec()).unwrap()
 }
 
-fn moving() -> Desired {
+fn with_vip() -> Desired {
     Desired::new(with_virtual_ip()).unwrap()
 }
 
 #[test]
 fn starts_nodes_one_at_a_time() {
-    let it = plain();
-    check(&it, "lb1:npDaG lb2:npDaG", "claim lb1, lb2 for this load balancer");
-    check(&it, "lb1:upDaG lb2:upDaG", "install the load balancer packages on lb1, lb2");
-    check(&it, "lb1:uDaG lb2:uDaG", "validate and write the configuration on lb1");
-    check(&it, "lb1:usG lb2:uDaG", "start HAProxy on lb1");
-    check(&it, "lb1:uStG lb2:uDaG", "wait for the proxy on lb1 to become ready");
-    check(&it, "lb1:utG lb2:uDaG", "validate and write the configuration on lb2");
-    check(&it, "lb1:uG lb2:uG", "save the working configuration on lb1 for rollbacks");
-    check(&it, "lb1:u lb2:u", "record the applied configuration on lb1, lb2");
-    check(&it, "lb1 lb2", "done");
+    let it = without_vip();
     check(
         &it,
-        "lb1:n lb2:?",
+        "lb1 unclaimed, no packages, unconfigured; lb2 unclaimed, no packages, unconfigured",
+        "claim lb1, lb2 for this load balancer",
+    );
+    check(
+        &it,
+        "lb1 unfinished, no packages, unconfigured; lb2 unfinished, no packages, unconfigured",
+        "install the load balancer packages on lb1, lb2",
+    );
+    check(
+        &it,
+        "lb1 unfinished, unconfigured; lb2 unfinished, unconfigured",
+        "validate and write the configuration on lb1",
+    );
+    check(
+        &it,
+        "lb1 unfinished, proxy stopped, no saved config; lb2 unfinished, unconfigured",
+        "start HAProxy on lb1",
+    );
+    check(
+        &it,
+        "lb1 unfinished, proxy starting, tried, no saved config; lb2 unfinished, unconfigured",
+        "wait for the proxy on lb1 to become ready",
+    );
+    check(
+        &it,
+        "lb1 unfinished, tried, no saved config; lb2 unfinished, unconfigured",
+        "validate and write the configuration on lb2",
+    );
+    check(
+        &it,
+        "lb1 unfinished, no saved config; lb2 unfinished, no saved config",
+        "save the working configuration on lb1 for rollbacks",
+    );
+    check(&it, "lb1 unfinished; lb2 unfinished", "record the applied configuration on lb1, lb2");
+    check(&it, "lb1 healthy; lb2 healthy", "done");
+    check(
+        &it,
+        "lb1 unclaimed; lb2 unreachable",
         "refuse nodes[\"lb2\"]: cannot reach lb2, and every node must be checked",
     );
 }
@@ -178,100 +85,216 @@ fn starts_nodes_one_at_a_time() {
 #[test]
 fn refuses_host_with_few_files() {
     let fits = "refuse max_connections: the open-file limit on lb2 allows at most 4500 connections";
-    check(&plain(), "lb1:npDaG lb2:npcDaG", fits);
-    check(&plain(), "lb1 lb2:dc", fits);
+    check(
+        &without_vip(),
+        "lb1 unclaimed, no packages, unconfigured; lb2 unclaimed, no packages, low file limit, unconfigured",
+        fits,
+    );
+    check(&without_vip(), "lb1 healthy; lb2 other config, low file limit", fits);
     let mut spec = spec();
     spec.max_connections = 4500;
     check(
         &Desired::new(spec).unwrap(),
-        "lb1:npDaG lb2:npcDaG",
+        "lb1 unclaimed, no packages, unconfigured; lb2 unclaimed, no packages, low file limit, unconfigured",
         "claim lb1, lb2 for this load balancer",
     );
 }
 
 #[test]
 fn changes_vip_holder_last() {
-    let it = moving();
-    check(&it, "lb1:d^ lb2:d", "validate and write the configuration on lb2");
-    check(&it, "lb1:d^ lb2:w", "reload HAProxy on lb2: the running configuration is outdated");
-    check(&it, "lb1:d^ lb2:tg", "save the working configuration on lb2");
-    check(&it, "lb1:d^ lb2", "validate and write the configuration on lb1");
+    let it = with_vip();
+    check(
+        &it,
+        "lb1 other config, holder; lb2 other config",
+        "validate and write the configuration on lb2",
+    );
+    check(
+        &it,
+        "lb1 other config, holder; lb2 proxy outdated",
+        "reload HAProxy on lb2: the running configuration is outdated",
+    );
+    check(
+        &it,
+        "lb1 other config, holder; lb2 tried, other saved config",
+        "save the working configuration on lb2",
+    );
+    check(
+        &it,
+        "lb1 other config, holder; lb2 healthy",
+        "validate and write the configuration on lb1",
+    );
     // A node that serves no clients has nothing to lose.
-    check(&it, "lb1:d^ lb2:dx", "validate and write the configuration on lb2");
-    check(&it, "lb1:^ lb2:x", "restart HAProxy on lb2: the proxy does not respond");
-    check(&it, "lb1:^ lb2:s", "start HAProxy on lb2");
+    check(
+        &it,
+        "lb1 other config, holder; lb2 other config, proxy stuck",
+        "validate and write the configuration on lb2",
+    );
+    check(&it, "lb1 holder; lb2 proxy stuck", "restart HAProxy on lb2: the proxy does not respond");
+    check(&it, "lb1 holder; lb2 proxy stopped", "start HAProxy on lb2");
 }
 
 #[test]
 fn rolls_back_failed_node() {
-    let it = moving();
-    check(&it, "lb1:d^ lb2:wtg", "roll back lb2 to the last working configuration");
-    check(&it, "lb1:d^ lb2:stg", "roll back lb2 to the last working configuration");
-    check(&it, "lb1:d^ lb2:dSe", "wait for the proxy on lb2 to become ready after the rollback");
+    let it = with_vip();
     check(
         &it,
-        "lb1:d^ lb2:dwe",
+        "lb1 other config, holder; lb2 proxy outdated, tried, other saved config",
+        "roll back lb2 to the last working configuration",
+    );
+    check(
+        &it,
+        "lb1 other config, holder; lb2 proxy stopped, tried, other saved config",
+        "roll back lb2 to the last working configuration",
+    );
+    check(
+        &it,
+        "lb1 other config, holder; lb2 other config, proxy starting, rolled back",
+        "wait for the proxy on lb2 to become ready after the rollback",
+    );
+    check(
+        &it,
+        "lb1 other config, holder; lb2 other config, proxy outdated, rolled back",
         "refuse nodes[\"lb2\"]: the proxy on lb2 did not become ready with this configuration, so the rollout was stopped: cannot bind",
     );
-    check(&it, "lb1:uG lb2:ustG", "refuse nodes[\"lb2\"]: the proxy on lb2 did not become ready");
-    check(&it, "lb1:^ lb2:st", "refuse nodes[\"lb2\"]: the proxy on lb2 did not become ready");
+    check(
+        &it,
+        "lb1 unfinished, no saved config; lb2 unfinished, proxy stopped, tried, no saved config",
+        "refuse nodes[\"lb2\"]: the proxy on lb2 did not become ready",
+    );
+    check(
+        &it,
+        "lb1 holder; lb2 proxy stopped, tried",
+        "refuse nodes[\"lb2\"]: the proxy on lb2 did not become ready",
+    );
 }
 
 #[test]
 fn removes_node_after_failover() {
-    let it = moving();
+    let it = with_vip();
     check(
         &it,
-        "lb1 lb2 -lb3:^",
+        "lb1 healthy; lb2 healthy; lb3 leaving, holder",
         "stop keepalived on the former host of lb3: another node must hold the virtual IP before",
     );
-    check(&it, "lb1 lb2 -lb3:k", "wait for another node to hold the virtual IP");
-    check(&it, "lb1:^ lb2 -lb3:k", "remove the load balancer from lb3");
-    check(&it, "lb1:s lb2:s -lb3:^", "start HAProxy on lb1");
-    check(&it, "lb1:? lb2:? -lb3:^", "refuse nodes[\"lb3\"]: lb3 is the only node that serves");
-    check(&it, "lb1:^ lb2 -lb3:?", "refuse lost_hosts: cannot reach lb3 to remove");
-    check(&it, "lb1:^ lb2 -lb3:n", "done");
+    check(
+        &it,
+        "lb1 healthy; lb2 healthy; lb3 leaving, keepalived stopped",
+        "wait for another node to hold the virtual IP",
+    );
+    check(
+        &it,
+        "lb1 holder; lb2 healthy; lb3 leaving, keepalived stopped",
+        "remove the load balancer from lb3",
+    );
+    check(&it, "lb1 proxy stopped; lb2 proxy stopped; lb3 leaving, holder", "start HAProxy on lb1");
+    check(
+        &it,
+        "lb1 unreachable; lb2 unreachable; lb3 leaving, holder",
+        "refuse nodes[\"lb3\"]: lb3 is the only node that serves",
+    );
+    check(
+        &it,
+        "lb1 holder; lb2 healthy; lb3 leaving, unreachable",
+        "refuse lost_hosts: cannot reach lb3 to remove",
+    );
+    check(&it, "lb1 holder; lb2 healthy; lb3 leaving, unclaimed", "done");
     let mut spec = with_virtual_ip();
     spec.lost_hosts.insert("lb3".parse().unwrap());
-    check(&Desired::new(spec).unwrap(), "lb1:^ lb2 -lb3:?", "done");
-    check(&plain(), "lb1:i^ lb2", "remove keepalived from lb1");
+    check(
+        &Desired::new(spec).unwrap(),
+        "lb1 holder; lb2 healthy; lb3 leaving, unreachable",
+        "done",
+    );
+    check(
+        &without_vip(),
+        "lb1 keepalived outdated, holder; lb2 healthy",
+        "remove keepalived from lb1",
+    );
 }
 
 #[test]
 fn keeps_unreachable_host() {
-    let it = moving();
-    check(&it, "lb1:^ lb2:?", "done");
-    check(&it, "lb1:d^ lb2:?", "validate and write the configuration on lb1");
-    check(&it, "lb1:^ lb2:!", "refuse nodes[\"lb2\"]: cannot reach lb2 to apply the change");
-    check(&it, "lb1 lb2:?", "done");
+    let it = with_vip();
+    check(&it, "lb1 holder; lb2 unreachable", "done");
+    check(
+        &it,
+        "lb1 other config, holder; lb2 unreachable",
+        "validate and write the configuration on lb1",
+    );
+    check(
+        &it,
+        "lb1 holder; lb2 unreachable and outdated",
+        "refuse nodes[\"lb2\"]: cannot reach lb2 to apply the change",
+    );
+    check(&it, "lb1 healthy; lb2 unreachable", "done");
 }
 
 #[test]
 fn restarts_proxy_for_more_connections() {
-    let it = moving();
+    let it = with_vip();
     check(
         &it,
-        "lb1:r^ lb2:r",
+        "lb1 proxy needs restart, holder; lb2 proxy needs restart",
         "stop keepalived on lb2: another node must hold the virtual IP while",
     );
-    check(&it, "lb1:r^ lb2:rk", "restart HAProxy on lb2: `max_connections` needs a higher");
-    check(&it, "lb1:r^ lb2:k", "start keepalived on lb2");
-    check(&it, "lb1:r^ lb2", "stop keepalived on lb1: another node must hold the virtual IP while");
-    check(&it, "lb1:rk lb2:k", "restart HAProxy on lb1");
-    check(&it, "lb1:rk lb2", "wait for another node to hold the virtual IP");
-    check(&it, "lb1:dx lb2:r^", "restart HAProxy on lb1");
-    check(&it, "lb1:r^ lb2:?", "refuse nodes[\"lb1\"]: lb1 is the only node that serves");
+    check(
+        &it,
+        "lb1 proxy needs restart, holder; lb2 proxy needs restart, keepalived stopped",
+        "restart HAProxy on lb2: `max_connections` needs a higher",
+    );
+    check(
+        &it,
+        "lb1 proxy needs restart, holder; lb2 keepalived stopped",
+        "start keepalived on lb2",
+    );
+    check(
+        &it,
+        "lb1 proxy needs restart, holder; lb2 healthy",
+        "stop keepalived on lb1: another node must hold the virtual IP while",
+    );
+    check(
+        &it,
+        "lb1 proxy needs restart, keepalived stopped; lb2 keepalived stopped",
+        "restart HAProxy on lb1",
+    );
+    check(
+        &it,
+        "lb1 proxy needs restart, keepalived stopped; lb2 healthy",
+        "wait for another node to hold the virtual IP",
+    );
+    check(
+        &it,
+        "lb1 other config, proxy stuck; lb2 proxy needs restart, holder",
+        "restart HAProxy on lb1",
+    );
+    check(
+        &it,
+        "lb1 proxy needs restart, holder; lb2 unreachable",
+        "refuse nodes[\"lb1\"]: lb1 is the only node that serves",
+    );
     // The interrupted run did not record the proxy's open-file limit.
-    check(&plain(), "lb1:ruG lb2:uDaG", "validate and write the configuration on lb2");
-    check(&plain(), "lb1:ruG lb2:uaG", "start HAProxy on lb2");
-    check(&plain(), "lb1:r lb2:r", "restart HAProxy on lb1");
+    check(
+        &without_vip(),
+        "lb1 proxy needs restart, unfinished, no saved config; lb2 unfinished, unconfigured",
+        "validate and write the configuration on lb2",
+    );
+    check(
+        &without_vip(),
+        "lb1 proxy needs restart, unfinished, no saved config; lb2 unfinished, no proxy, no saved config",
+        "start HAProxy on lb2",
+    );
+    check(
+        &without_vip(),
+        "lb1 proxy needs restart; lb2 proxy needs restart",
+        "restart HAProxy on lb1",
+    );
 }
 
 #[test]
 fn keeps_foreign_hosts() {
-    let it = plain();
-    check(&it, "lb1:f lb2", "refuse nodes[\"lb1\"]: lb1 belongs to another");
-    let mut seen = observed(&it, "lb1:nDaG lb2:nDaG");
+    let it = without_vip();
+    check(&it, "lb1 foreign; lb2 healthy", "refuse nodes[\"lb1\"]: lb1 belongs to another");
+    let mut seen = observed(&it, "lb1 unclaimed, unconfigured; lb2 unclaimed, unconfigured");
     if let Some(Node::Seen(facts)) = seen.nodes.values_mut().next() {
         facts.foreign = Some("/etc/x".to_owned());
     }
@@ -279,16 +302,20 @@ fn keeps_foreign_hosts() {
         reported(next(&it, &seen))
             .starts_with("refuse nodes[\"lb1\"]: /etc/x on lb1 already exists")
     );
-    let mut seen = observed(&it, "lb1 lb2");
+    let mut seen = observed(&it, "lb1 healthy; lb2 healthy");
     for node in seen.nodes.values_mut() {
-        *node = Node::Seen(Box::new(fine(&it, "m")));
+        *node = Node::Seen(Box::new(healthy(&it, "m")));
     }
     assert!(reported(next(&it, &seen)).contains("lb1 and lb2 are the same machine"));
     let never = Desired::new(Spec { install: Install::Never, ..spec() }).unwrap();
-    check(&moving(), "lb1:uN lb2:u", "refuse virtual_ip: no interface on lb1 has");
+    check(
+        &with_vip(),
+        "lb1 unfinished, no network; lb2 unfinished",
+        "refuse virtual_ip: no interface on lb1 has",
+    );
     check(
         &never,
-        "lb1:u lb2:up",
+        "lb1 unfinished; lb2 unfinished, no packages",
         "refuse install: haproxy (or keepalived, if `virtual_ip` is set) is not installed on lb2",
     );
 }
@@ -301,9 +328,16 @@ fn unmanaged(backends: &mut BTreeMap<Name, Backend>, is_drained: bool, sessions:
 
 #[test]
 fn changes_backends_while_running() {
-    let it = plain();
+    let it = without_vip();
     let check = |edit: fn(&mut BTreeMap<Name, Backend>), tried: bool, expected: &str| {
-        let mut seen = observed(&it, if tried { "lb1:tg lb2" } else { "lb1 lb2" });
+        let mut seen = observed(
+            &it,
+            if tried {
+                "lb1 tried, other saved config; lb2 healthy"
+            } else {
+                "lb1 healthy; lb2 healthy"
+            },
+        );
         let Some(Node::Seen(facts)) = seen.nodes.values_mut().next() else { panic!() };
         let Process::Running(running) = &mut facts.proxy else { panic!() };
         edit(&mut running.backends);
@@ -330,8 +364,8 @@ fn changes_backends_while_running() {
 
 #[test]
 fn limits_wait_for_backends() {
-    let it = plain();
-    let mut seen = observed(&it, "lb1:u lb2:u");
+    let it = without_vip();
+    let mut seen = observed(&it, "lb1 unfinished; lb2 unfinished");
     for node in seen.nodes.values_mut() {
         let Node::Seen(facts) = node else { panic!() };
         let Process::Running(running) = &mut facts.proxy else { panic!() };
@@ -352,8 +386,12 @@ fn destroys_without_lost_hosts() {
         let found = reported(leave(&desired, &observed(&desired, text)));
         assert!(found.starts_with(expected), "{text}: {found}");
     };
-    check(&[], "lb1 lb2 -lb3", "remove the load balancer from lb1, lb2, lb3");
-    check(&[], "lb1 lb2:?", "refuse lost_hosts: cannot reach lb2");
-    check(&["lb2"], "lb1 lb2:?", "remove the load balancer from lb1");
-    check(&[], "lb1:n lb2:f", "done");
+    check(
+        &[],
+        "lb1 healthy; lb2 healthy; lb3 leaving",
+        "remove the load balancer from lb1, lb2, lb3",
+    );
+    check(&[], "lb1 healthy; lb2 unreachable", "refuse lost_hosts: cannot reach lb2");
+    check(&["lb2"], "lb1 healthy; lb2 unreachable", "remove the load balancer from lb1");
+    check(&[], "lb1 unclaimed; lb2 foreign", "done");
 }

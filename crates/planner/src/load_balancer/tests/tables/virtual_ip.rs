@@ -4,36 +4,92 @@ use super::*;
 
 #[test]
 fn starts_keepalived_after_proxy() {
-    let it = moving();
+    let it = with_vip();
     // A new load balancer serves as soon as one node can.
-    check(&it, "lb1:uk lb2:uDaGK", "start keepalived on lb1");
-    check(&it, "lb1:u^ lb2:uDaGK", "validate and write the configuration on lb2");
-    check(&it, "lb1:k lb2:DaGK", "validate and write the configuration on lb2");
-    check(&it, "lb1:uk lb2:uk", "start keepalived on lb1");
-    check(&it, "lb1:u^ lb2:uk", "start keepalived on lb2");
-    check(&it, "lb1:u lb2:u", "wait for a node to hold the virtual IP");
-    check(&it, "lb1:u^ lb2:u", "record the applied configuration on lb1, lb2");
+    check(
+        &it,
+        "lb1 unfinished, keepalived stopped; lb2 unfinished, no keepalived, unconfigured",
+        "start keepalived on lb1",
+    );
+    check(
+        &it,
+        "lb1 unfinished, holder; lb2 unfinished, no keepalived, unconfigured",
+        "validate and write the configuration on lb2",
+    );
+    check(
+        &it,
+        "lb1 keepalived stopped; lb2 no keepalived, unconfigured",
+        "validate and write the configuration on lb2",
+    );
+    check(
+        &it,
+        "lb1 unfinished, keepalived stopped; lb2 unfinished, keepalived stopped",
+        "start keepalived on lb1",
+    );
+    check(
+        &it,
+        "lb1 unfinished, holder; lb2 unfinished, keepalived stopped",
+        "start keepalived on lb2",
+    );
+    check(&it, "lb1 unfinished; lb2 unfinished", "wait for a node to hold the virtual IP");
+    check(
+        &it,
+        "lb1 unfinished, holder; lb2 unfinished",
+        "record the applied configuration on lb1, lb2",
+    );
     // A new node would take the address if the running nodes did not list it as a peer.
-    check(&it, "lb1:i^ lb2:i lb3:uk", "reload keepalived on lb2");
-    check(&it, "lb1:i^ lb2 lb3:uk", "reload keepalived on lb1");
-    check(&it, "lb1:^ lb2 lb3:uk", "start keepalived on lb3");
+    check(
+        &it,
+        "lb1 keepalived outdated, holder; lb2 keepalived outdated; lb3 unfinished, keepalived stopped",
+        "reload keepalived on lb2",
+    );
+    check(
+        &it,
+        "lb1 keepalived outdated, holder; lb2 healthy; lb3 unfinished, keepalived stopped",
+        "reload keepalived on lb1",
+    );
+    check(
+        &it,
+        "lb1 holder; lb2 healthy; lb3 unfinished, keepalived stopped",
+        "start keepalived on lb3",
+    );
 }
 
 #[test]
 fn moves_vrrp_while_only_holder_runs_keepalived() {
-    let it = moving();
-    check(&it, "lb1:dvi lb2:dvi^", "stop keepalived on lb1");
-    check(&it, "lb1:dvi^ lb2:dvi", "stop keepalived on lb2");
-    check(&it, "lb1:dvi^ lb2:dvk", "validate and write the configuration on lb2");
-    check(&it, "lb1:dvi^ lb2:k", "validate and write the configuration on lb1");
-    check(&it, "lb1:i^ lb2:k", "reload keepalived on lb1");
-    check(&it, "lb1:^ lb2:k", "start keepalived on lb2");
+    let it = with_vip();
+    check(
+        &it,
+        "lb1 other config, other VRRP network, keepalived outdated; lb2 other config, other VRRP network, keepalived outdated, holder",
+        "stop keepalived on lb1",
+    );
+    check(
+        &it,
+        "lb1 other config, other VRRP network, keepalived outdated, holder; lb2 other config, other VRRP network, keepalived outdated",
+        "stop keepalived on lb2",
+    );
+    check(
+        &it,
+        "lb1 other config, other VRRP network, keepalived outdated, holder; lb2 other config, other VRRP network, keepalived stopped",
+        "validate and write the configuration on lb2",
+    );
+    check(
+        &it,
+        "lb1 other config, other VRRP network, keepalived outdated, holder; lb2 keepalived stopped",
+        "validate and write the configuration on lb1",
+    );
+    check(
+        &it,
+        "lb1 keepalived outdated, holder; lb2 keepalived stopped",
+        "reload keepalived on lb1",
+    );
+    check(&it, "lb1 holder; lb2 keepalived stopped", "start keepalived on lb2");
 }
 
 #[test]
 fn explains_unheld_virtual_ip() {
-    let it = moving();
-    let mut seen = observed(&it, "lb1:u lb2:u");
+    let it = with_vip();
+    let mut seen = observed(&it, "lb1 unfinished; lb2 unfinished");
     seen.faults = ["lb1", "lb2"]
         .map(|it| (it.parse().unwrap(), "Netlink reports eth0 down".to_owned()))
         .into();
@@ -50,25 +106,29 @@ fn explains_unheld_virtual_ip() {
 
 #[test]
 fn changes_only_proxies_while_listening() {
-    let it = moving();
+    let it = with_vip();
     let while_listening = |text: &str| {
         let mut seen = observed(&it, text);
         (seen.before, seen.is_listening) = (None, true);
         reported(next(&it, &seen))
     };
     assert_eq!(
-        while_listening("lb1:i^ lb2:i lb3:uDaGK"),
+        while_listening(
+            "lb1 keepalived outdated, holder; lb2 keepalived outdated; lb3 unfinished, no keepalived, unconfigured"
+        ),
         "validate and write the configuration on lb3"
     );
     assert_eq!(
-        while_listening("lb1:i^ lb2:i lb3:uk"),
+        while_listening(
+            "lb1 keepalived outdated, holder; lb2 keepalived outdated; lb3 unfinished, keepalived stopped"
+        ),
         "wait for the check that the virtual IP is unused"
     );
 }
 
 #[test]
 fn listens_before_keepalived_changes() {
-    let it = moving();
+    let it = with_vip();
     let check = |text: &str,
                  before: Option<&NetworkConflicts>,
                  after: Option<&NetworkConflicts>,
@@ -87,35 +147,65 @@ fn listens_before_keepalived_changes() {
         NetworkConflicts { routers: [[10, 0, 0, 9].into()].into(), ..no_conflicts.clone() };
 
     let listen = "check that 10.0.0.100 and router ID 71 are unused, from lb1, lb2";
-    check("lb1:npDaGK lb2:npDaGK", None, None, listen);
     check(
-        "lb1:npDaGK lb2:npDaGK",
+        "lb1 unclaimed, no packages, no keepalived, unconfigured; lb2 unclaimed, no packages, no keepalived, unconfigured",
+        None,
+        None,
+        listen,
+    );
+    check(
+        "lb1 unclaimed, no packages, no keepalived, unconfigured; lb2 unclaimed, no packages, no keepalived, unconfigured",
         Some(&no_conflicts),
         None,
         "claim lb1, lb2 for this load balancer",
     );
-    check("lb1:i^ lb2:i", None, None, listen);
-    check("lb1:k lb2:k", None, None, listen);
-    check("lb1:^ lb2:k", None, None, "start keepalived on lb2");
-    check("lb1:^ lb2:d", None, None, "validate and write the configuration on lb2");
-    check("lb1:^ lb2", None, None, "done");
-    check("lb1:? lb2:?", None, None, "done");
+    check("lb1 keepalived outdated, holder; lb2 keepalived outdated", None, None, listen);
+    check("lb1 keepalived stopped; lb2 keepalived stopped", None, None, listen);
+    check("lb1 holder; lb2 keepalived stopped", None, None, "start keepalived on lb2");
+    check(
+        "lb1 holder; lb2 other config",
+        None,
+        None,
+        "validate and write the configuration on lb2",
+    );
+    check("lb1 holder; lb2 healthy", None, None, "done");
+    check("lb1 unreachable; lb2 unreachable", None, None, "done");
     let taken = "refuse virtual_ip.address: the virtual IP is already in use by MAC address 02:00:00:00:00:07";
-    check("lb1:npDaGK lb2:npDaGK", Some(&owner), None, taken);
+    check(
+        "lb1 unclaimed, no packages, no keepalived, unconfigured; lb2 unclaimed, no packages, no keepalived, unconfigured",
+        Some(&owner),
+        None,
+        taken,
+    );
     let taken =
         "refuse virtual_ip.router_id: the same VRRP router ID is already advertised by 10.0.0.9";
-    check("lb1:npDaGK lb2:npDaGK", Some(&router), None, taken);
-
-    check("lb1:o^ lb2", None, None, "check that no other machine holds 10.0.0.100, from lb2");
     check(
-        "lb1:u^ lb2:u",
+        "lb1 unclaimed, no packages, no keepalived, unconfigured; lb2 unclaimed, no packages, no keepalived, unconfigured",
+        Some(&router),
+        None,
+        taken,
+    );
+
+    check(
+        "lb1 outdated record, holder; lb2 healthy",
+        None,
+        None,
+        "check that no other machine holds 10.0.0.100, from lb2",
+    );
+    check(
+        "lb1 unfinished, holder; lb2 unfinished",
         Some(&no_conflicts),
         Some(&no_conflicts),
         "record the applied configuration on lb1, lb2",
     );
     let shared =
         "refuse virtual_ip.address: the virtual IP is also in use by MAC address 02:00:00:00:00:07";
-    check("lb1:o^ lb2", None, Some(&owner), shared);
+    check("lb1 outdated record, holder; lb2 healthy", None, Some(&owner), shared);
     // No reachable node can run the check, so it is skipped.
-    check("lb1:o^ lb2:?", None, None, "record the applied configuration on lb1");
+    check(
+        "lb1 outdated record, holder; lb2 unreachable",
+        None,
+        None,
+        "record the applied configuration on lb1",
+    );
 }
