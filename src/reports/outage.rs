@@ -23,12 +23,14 @@ pub(crate) fn refusal_with(outage: &Outage, endpoint: &str, lines: &[String]) ->
         error = error.hint(&format!("To move the clients, keep the present endpoint open. Add this to the module, and remove it in a later apply:\n\n  {}", lines.join("\n  ")));
     }
     let attribute = match outage {
-        Outage::Closed { .. } | Outage::NoRecord(_) => "load_balancer",
-        Outage::Astray { .. } | Outage::NoName(_) => "endpoint",
-        Outage::InUse { .. } | Outage::Unanswered { .. } => "previous_endpoints",
-        Outage::Impatient(_) => "proxy_timeouts",
+        Outage::ListenerClosed { .. } | Outage::RecordDeleted(_) => "load_balancer",
+        Outage::EndpointLeadsElsewhere { .. } | Outage::CertificateNameRemoved(_) => "endpoint",
+        Outage::PreviousEndpointInUse { .. } | Outage::NewEndpointUnreachable { .. } => {
+            "previous_endpoints"
+        }
+        Outage::TimeoutTooShort(_) => "proxy_timeouts",
         // The apply would undo such an edit, so the error names no way past it.
-        Outage::Unauthorized(_) | Outage::Order(_) => {
+        Outage::HealthCheckRejected(_) | Outage::OldHealthCheckRejected(_) => {
             return error.at(Path::root("anonymous_paths"));
         }
     };

@@ -1,4 +1,4 @@
-//! The way from a client to the API servers, and the edits that would close it (ADR 0035).
+//! The route from a client to the API servers, and the edits that would break it (ADR 0035).
 //!
 //! Only a change is judged. An endpoint that never led to the load balancer may be behind NAT or another load balancer.
 
@@ -20,7 +20,7 @@ pub struct Route {
     pub has_record: bool,
     /// The addresses at which the load balancer accepts clients.
     pub listeners: BTreeSet<SocketAddr>,
-    /// The request with which it checks the API servers. `None` if it only connects, or if there is no load balancer.
+    /// The request with which the load balancer checks the API servers. `None` if it only connects, or if there is no load balancer.
     pub health_check: Option<HealthCheck>,
     /// The paths that API servers answer without credentials.
     pub anonymous_paths: BTreeSet<String>,
@@ -41,16 +41,16 @@ pub struct HealthCheck {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Outage {
     /// The load balancer stops listening where clients connect.
-    #[error("clients connect to {}, but the load balancer would {}. Revert the change of its hosts, port, bind address or virtual IP", List(.used), listen(.listeners))]
-    Closed {
+    #[error("clients connect to {}, but the load balancer would {}. Revert the change of its hosts, port, bind address or virtual IP", List(.used), describe_listeners(.listeners))]
+    ListenerClosed {
         /// The addresses of the endpoint.
         used: Vec<SocketAddr>,
         /// The addresses of the load balancer after the edit.
         listeners: Vec<SocketAddr>,
     },
     /// The endpoint stops leading to the load balancer.
-    #[error("the endpoint {host} would not lead to the load balancer, which would {}. Correct the endpoint, or the addresses of its DNS record", listen(.listeners))]
-    Astray {
+    #[error("the endpoint {host} would not lead to the load balancer, which would {}. Correct the endpoint, or the addresses of its DNS record", describe_listeners(.listeners))]
+    EndpointLeadsElsewhere {
         /// The name or address of the endpoint after the edit.
         host: String,
         /// The addresses of the load balancer after the edit.
@@ -60,25 +60,25 @@ pub enum Outage {
     #[error(
         "the DNS record of {0} would be deleted. Revert the change of the endpoint or of the DNS zone"
     )]
-    NoRecord(String),
+    RecordDeleted(String),
     /// The certificates lose a name that clients or the health check verify.
     #[error(
         "the certificates of the API servers would no longer be valid for {0}. Keep it in `extra_sans` until neither clients nor the health check of the load balancer use it"
     )]
-    NoName(String),
+    CertificateNameRemoved(String),
     /// The API servers would reject the health check.
     #[error(
         "the load balancer would check the API servers at {0}, which is not in `anonymous_paths`, so every check would fail. Correct the path of the health check, or add it to `anonymous_paths`"
     )]
-    Unauthorized(String),
+    HealthCheckRejected(String),
     /// The API servers would reject the health check until the load balancer has its new one.
     #[error(
         "the load balancer checks the API servers at {0} until it is updated, which happens after they have stopped answering there. Use two applies: change the health check in the first, and remove {0} from `anonymous_paths` in the second"
     )]
-    Order(String),
+    OldHealthCheckRejected(String),
     /// A previous endpoint is removed before its clients have moved.
     #[error("these clients have not been switched away from {endpoint}: {}. Keep it in `previous_endpoints`, and apply while their hosts answer. Name a machine that is gone in `lost_hosts`", List(.clients))]
-    InUse {
+    PreviousEndpointInUse {
         /// The previous endpoint.
         endpoint: String,
         /// The names of the nodes and add-ons.
@@ -88,7 +88,7 @@ pub enum Outage {
     #[error(
         "{closed} would be closed, but the API does not answer at the new endpoint {endpoint}: {reason}. Keep {closed} in `previous_endpoints` until it does"
     )]
-    Unanswered {
+    NewEndpointUnreachable {
         /// The previous endpoint.
         closed: String,
         /// The new endpoint.
@@ -100,10 +100,10 @@ pub enum Outage {
     #[error(
         "with this `{0}` timeout, the load balancer would cut off requests and watches. Check its unit, and choose 10 s or more"
     )]
-    Impatient(&'static str),
+    TimeoutTooShort(&'static str),
 }
 
-fn listen(listeners: &[SocketAddr]) -> String {
+fn describe_listeners(listeners: &[SocketAddr]) -> String {
     if listeners.is_empty() {
         "be removed".to_owned()
     } else {
@@ -112,84 +112,125 @@ fn listen(listeners: &[SocketAddr]) -> String {
 }
 
 impl Route {
-    fn sockets(&self) -> BTreeSet<SocketAddr> {
+    /// Returns the addresses, with the port, to which clients of the endpoint connect.
+    fn endpoint_addresses(&self) -> BTreeSet<SocketAddr> {
         self.addresses.iter().map(|address| SocketAddr::new(*address, self.port)).collect()
     }
 
-    fn is_balanced(&self) -> bool {
-        !self.sockets().is_disjoint(&self.listeners)
+    fn leads_to_load_balancer(&self) -> bool {
+        !self.endpoint_addresses().is_disjoint(&self.listeners)
     }
 
-    fn answers(&self, check: &HealthCheck) -> bool {
-        self.anonymous_paths.contains("*") || self.anonymous_paths.contains(check.page())
+    fn has_load_balancer(&self) -> bool {
+        !self.listeners.is_empty()
+    }
+
+    /// Returns true if the API servers answer the health check, which has no credentials.
+    fn allows(&self, check: &HealthCheck) -> bool {
+        self.anonymous_paths.contains("*")
+            || self.anonymous_paths.contains(check.path_without_query())
     }
 }
 
 impl HealthCheck {
-    fn page(&self) -> &str {
+    fn path_without_query(&self) -> &str {
         self.path.split('?').next().unwrap_or_default()
     }
 }
 
 /// Returns the reason why the edit would cut off the clients of the endpoint.
 pub fn outage(before: &Route, after: &Route) -> Option<Outage> {
-    of_addresses(before, after)
-        .or_else(|| of_names(before, after))
-        .or_else(|| of_health_check(before, after))
+    check_dns_record(before, after)
+        .or_else(|| check_addresses(before, after))
+        .or_else(|| check_certificate_names(before, after))
+        .or_else(|| check_anonymous_paths(before, after))
 }
 
 /// Returns true if the load balancer gives up all its addresses, which interrupts any clients that it has.
 pub fn interrupts(before: &Route, after: &Route) -> bool {
-    !before.listeners.is_empty() && before.listeners.is_disjoint(&after.listeners)
+    before.has_load_balancer() && before.listeners.is_disjoint(&after.listeners)
 }
 
 /// Returns the address of the endpoint that the load balancer exchanges for another one, as when the virtual IP changes.
 pub fn replaced_address(before: &Route, after: &Route) -> Option<IpAddr> {
-    let is_successor = |new: &SocketAddr| new.port() == before.port && !new.ip().is_loopback();
-    let closed = &(&before.sockets() & &before.listeners) - &after.listeners;
-    let is_exchanged =
-        closed.len() == 1 && after.listeners.difference(&before.listeners).any(is_successor);
-    closed.first().filter(|_| is_exchanged).map(SocketAddr::ip)
+    let mut used_listeners = before.endpoint_addresses();
+    used_listeners.retain(|address| before.listeners.contains(address));
+    let closed_listeners: Vec<_> = used_listeners.difference(&after.listeners).collect();
+    let [closed] = closed_listeners[..] else { return None };
+
+    let mut new_listeners = after.listeners.difference(&before.listeners);
+    let has_replacement =
+        new_listeners.any(|new| new.port() == before.port && !new.ip().is_loopback());
+    has_replacement.then_some(closed.ip())
 }
 
-fn of_addresses(before: &Route, after: &Route) -> Option<Outage> {
-    let keeps_host = before.host == after.host;
-    if before.has_record && !(keeps_host && after.has_record) {
-        return Some(Outage::NoRecord(before.host.clone()));
+fn check_dns_record(before: &Route, after: &Route) -> Option<Outage> {
+    let keeps_record = after.has_record && after.host == before.host;
+    if before.has_record && !keeps_record {
+        return Some(Outage::RecordDeleted(before.host.clone()));
+    }
+    None
+}
+
+fn check_addresses(before: &Route, after: &Route) -> Option<Outage> {
+    if !before.leads_to_load_balancer() {
+        return None;
     }
     // A new port of the endpoint is an announced interruption.
-    if !before.is_balanced() || keeps_host && before.port != after.port && after.is_balanced() {
+    let only_port_changes = before.host == after.host && before.port != after.port;
+    if only_port_changes && after.leads_to_load_balancer() {
         return None;
     }
     let listeners = after.listeners.iter().copied().collect();
-    if before.sockets().is_disjoint(&after.listeners) {
-        return Some(Outage::Closed { used: before.sockets().into_iter().collect(), listeners });
+    let used = before.endpoint_addresses();
+    if used.is_disjoint(&after.listeners) {
+        return Some(Outage::ListenerClosed { used: used.into_iter().collect(), listeners });
     }
-    (!after.is_balanced()).then(|| Outage::Astray { host: after.host.clone(), listeners })
+    if !after.leads_to_load_balancer() {
+        return Some(Outage::EndpointLeadsElsewhere { host: after.host.clone(), listeners });
+    }
+    None
 }
 
-fn of_names(before: &Route, after: &Route) -> Option<Outage> {
-    let checks = before.health_check.iter().chain(&after.health_check);
-    // Every certificate has the names of the Service `kubernetes`.
-    let checked = checks
-        .map(|check| &check.server_name)
-        .filter(|name| *name != "kubernetes" && !name.starts_with("kubernetes.default"));
-    let lost = checked
-        .chain([&before.host])
-        .find(|name| before.names.contains(*name) && !after.names.contains(*name))?;
-    Some(Outage::NoName(lost.clone()))
+fn check_certificate_names(before: &Route, after: &Route) -> Option<Outage> {
+    let mut verified_names = Vec::new();
+    for check in before.health_check.iter().chain(&after.health_check) {
+        if !is_in_every_certificate(&check.server_name) {
+            verified_names.push(&check.server_name);
+        }
+    }
+    verified_names.push(&before.host);
+    for name in verified_names {
+        if before.names.contains(name) && !after.names.contains(name) {
+            return Some(Outage::CertificateNameRemoved(name.clone()));
+        }
+    }
+    None
 }
 
-fn of_health_check(before: &Route, after: &Route) -> Option<Outage> {
-    let present = before.health_check.as_ref();
-    if let Some(planned) = after.health_check.as_ref().filter(|check| !after.answers(check)) {
-        let has_worked =
-            before.answers(planned) || present.is_none_or(|check| before.answers(check));
-        return (has_worked && !before.listeners.is_empty())
-            .then(|| Outage::Unauthorized(planned.page().to_owned()));
+/// Returns true for the names of the Service `kubernetes`.
+fn is_in_every_certificate(name: &str) -> bool {
+    name == "kubernetes" || name.starts_with("kubernetes.default")
+}
+
+fn check_anonymous_paths(before: &Route, after: &Route) -> Option<Outage> {
+    if let Some(new_check) = &after.health_check
+        && !after.allows(new_check)
+    {
+        let old_check_failed = before.health_check.as_ref().is_some_and(|it| !before.allows(it));
+        let was_already_broken = old_check_failed && !before.allows(new_check);
+        if was_already_broken || !before.has_load_balancer() {
+            return None;
+        }
+        return Some(Outage::HealthCheckRejected(new_check.path_without_query().to_owned()));
     }
-    let rejected = present.filter(|check| before.answers(check) && !after.answers(check))?;
-    (!after.listeners.is_empty()).then(|| Outage::Order(rejected.page().to_owned()))
+    // Terraform updates the API servers first, so they must allow the old check until the load balancer has the new one.
+    let old_check = before.health_check.as_ref()?;
+    let breaks_old_check = before.allows(old_check) && !after.allows(old_check);
+    if breaks_old_check && after.has_load_balancer() {
+        return Some(Outage::OldHealthCheckRejected(old_check.path_without_query().to_owned()));
+    }
+    None
 }
 
 #[cfg(test)]
@@ -212,7 +253,7 @@ mod tests {
     }
 
     /// Returns the name of the outage that `edits` cause on a working route, after `setup` has changed it.
-    fn judge(setup: Edit, edits: &[Edit]) -> String {
+    fn outage_of(setup: Edit, edits: &[Edit]) -> String {
         let mut before = Route {
             host: "api.test".to_owned(),
             port: 6443,
@@ -232,7 +273,7 @@ mod tests {
         found.chars().take_while(char::is_ascii_alphabetic).collect()
     }
 
-    const PLAIN: Edit = |_| ();
+    const NO_SETUP: Edit = |_| ();
     const WITH_RECORD: Edit = |it| it.has_record = true;
     const MOVE_LISTENER: Edit = |it| listen_on(it, "10.0.0.101:6443");
     const MOVE_RECORD: Edit = |it| lead_to(it, "10.0.0.101");
@@ -242,31 +283,37 @@ mod tests {
 
     #[test]
     fn refuses_edits_that_cut_off_clients() {
-        assert_eq!(judge(PLAIN, &[MOVE_LISTENER]), "Closed");
-        assert_eq!(judge(PLAIN, &[|it| it.listeners.clear()]), "Closed");
-        assert_eq!(judge(PLAIN, &[|it| listen_on(it, "10.0.0.100:443")]), "Closed");
-        assert_eq!(judge(WITH_RECORD, &[MOVE_RECORD]), "Astray");
-        assert_eq!(judge(WITH_RECORD, &[MOVE_LISTENER, MOVE_RECORD]), "Closed");
-        assert_eq!(judge(PLAIN, &[RENAME, |it| it.addresses.clear()]), "Astray");
-        assert_eq!(judge(WITH_RECORD, &[|it| it.has_record = false]), "NoRecord");
-        assert_eq!(judge(WITH_RECORD, &[RENAME]), "NoRecord");
-        assert_eq!(judge(PLAIN, &[RENAME, |it| it.names.clear()]), "NoName");
-        assert_eq!(judge(PLAIN, &[NO_PATHS]), "Unauthorized");
-        assert_eq!(judge(TCP_CHECK, &[|it| check_at(it, "/health")]), "Unauthorized");
-        assert_eq!(judge(PLAIN, &[NO_PATHS, TCP_CHECK]), "Order");
+        assert_eq!(outage_of(NO_SETUP, &[MOVE_LISTENER]), "ListenerClosed");
+        assert_eq!(outage_of(NO_SETUP, &[|it| it.listeners.clear()]), "ListenerClosed");
+        assert_eq!(outage_of(NO_SETUP, &[|it| listen_on(it, "10.0.0.100:443")]), "ListenerClosed");
+        assert_eq!(outage_of(WITH_RECORD, &[MOVE_RECORD]), "EndpointLeadsElsewhere");
+        assert_eq!(outage_of(WITH_RECORD, &[MOVE_LISTENER, MOVE_RECORD]), "ListenerClosed");
+        assert_eq!(
+            outage_of(NO_SETUP, &[RENAME, |it| it.addresses.clear()]),
+            "EndpointLeadsElsewhere"
+        );
+        assert_eq!(outage_of(WITH_RECORD, &[|it| it.has_record = false]), "RecordDeleted");
+        assert_eq!(outage_of(WITH_RECORD, &[RENAME]), "RecordDeleted");
+        assert_eq!(outage_of(NO_SETUP, &[RENAME, |it| it.names.clear()]), "CertificateNameRemoved");
+        assert_eq!(outage_of(NO_SETUP, &[NO_PATHS]), "HealthCheckRejected");
+        assert_eq!(outage_of(TCP_CHECK, &[|it| check_at(it, "/health")]), "HealthCheckRejected");
+        assert_eq!(outage_of(NO_SETUP, &[NO_PATHS, TCP_CHECK]), "OldHealthCheckRejected");
     }
 
     #[test]
     fn judges_change_and_not_configuration() {
         let behind_nat: Edit = |it| lead_to(it, "192.0.2.1");
-        assert_eq!(judge(behind_nat, &[]), "");
-        assert_eq!(judge(behind_nat, &[|it| it.listeners.clear()]), "");
-        assert_eq!(judge(NO_PATHS, &[]), "");
-        assert_eq!(judge(NO_PATHS, &[TCP_CHECK]), "");
-        assert_eq!(judge(TCP_CHECK, &[NO_PATHS]), "");
-        assert_eq!(judge(PLAIN, &[RENAME]), "");
+        assert_eq!(outage_of(behind_nat, &[]), "");
+        assert_eq!(outage_of(behind_nat, &[|it| it.listeners.clear()]), "");
+        assert_eq!(outage_of(NO_PATHS, &[]), "");
+        assert_eq!(outage_of(NO_PATHS, &[TCP_CHECK]), "");
+        assert_eq!(outage_of(TCP_CHECK, &[NO_PATHS]), "");
+        assert_eq!(outage_of(NO_SETUP, &[RENAME]), "");
         let add_listener: Edit = |it| it.listeners.extend("10.0.0.101:6443".parse::<SocketAddr>());
-        assert_eq!(judge(WITH_RECORD, &[add_listener, MOVE_RECORD]), "");
-        assert_eq!(judge(PLAIN, &[|it| it.port = 443, |it| listen_on(it, "10.0.0.100:443")]), "");
+        assert_eq!(outage_of(WITH_RECORD, &[add_listener, MOVE_RECORD]), "");
+        assert_eq!(
+            outage_of(NO_SETUP, &[|it| it.port = 443, |it| listen_on(it, "10.0.0.100:443")]),
+            ""
+        );
     }
 }

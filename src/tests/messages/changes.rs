@@ -16,20 +16,23 @@ use crate::resources::{control_plane, dns_record, machines};
 pub(super) fn all() -> Vec<String> {
     let [old, new] = [100, 101].map(|it| SocketAddr::from(([10, 0, 0, it], 6443)));
     let outages = [
-        Outage::Closed { used: vec![old], listeners: vec![new] },
-        Outage::Closed { used: vec![old], listeners: Vec::new() },
-        Outage::Astray { host: s("api.exmaple.test"), listeners: vec![old] },
-        Outage::NoRecord(s("api.example.test")),
-        Outage::NoName(s("api.example.test")),
-        Outage::Unauthorized(s("/health")),
-        Outage::Order(s("/readyz")),
-        Outage::Impatient("tunnel"),
-        Outage::Unanswered {
+        Outage::ListenerClosed { used: vec![old], listeners: vec![new] },
+        Outage::ListenerClosed { used: vec![old], listeners: Vec::new() },
+        Outage::EndpointLeadsElsewhere { host: s("api.exmaple.test"), listeners: vec![old] },
+        Outage::RecordDeleted(s("api.example.test")),
+        Outage::CertificateNameRemoved(s("api.example.test")),
+        Outage::HealthCheckRejected(s("/health")),
+        Outage::OldHealthCheckRejected(s("/readyz")),
+        Outage::TimeoutTooShort("tunnel"),
+        Outage::NewEndpointUnreachable {
             closed: s("api.example.test:6443"),
             endpoint: s("10.0.0.101:6443"),
             reason: s("the connection timed out"),
         },
-        Outage::InUse { endpoint: s("api.example.test:6443"), clients: vec![s("w2")] },
+        Outage::PreviousEndpointInUse {
+            endpoint: s("api.example.test:6443"),
+            clients: vec![s("w2")],
+        },
     ];
     let mut found: Vec<_> = outages.iter().map(|it| refusal(it, "api.example.test:6443")).collect();
     let cause = s("cannot commit a test transaction: etcdserver: request is too large");
@@ -45,7 +48,7 @@ pub(super) fn all() -> Vec<String> {
         Diagnostic::error("The machines of a are not destroyed", "It is not safe to continue.");
     found.extend([
         refusal_with(
-            &Outage::NoName(s("10.0.0.100")),
+            &Outage::CertificateNameRemoved(s("10.0.0.100")),
             "10.0.0.100:6443",
             &[s(r#"previous_endpoints = ["10.0.0.100:6443"]"#)],
         ),

@@ -85,7 +85,7 @@ pub(crate) async fn preview(
             // If no API server answers, the endpoint has no clients to lose.
             let clients = &clients_of(&session, endpoint).await.unwrap_or_default()
                 - &planned.lost_hosts.or_default();
-            (!clients.is_empty()).then(|| Outage::InUse {
+            (!clients.is_empty()).then(|| Outage::PreviousEndpointInUse {
                 endpoint: endpoint.to_string(),
                 clients: Vec::from_iter(clients),
             })
@@ -128,7 +128,7 @@ async fn refuse_early_end_of_move(
     for endpoint in closed {
         if !matches!(probe_own_endpoint(fleet, access, &endpoint).await, Probed::Fails(_)) {
             let closed = endpoint.to_string();
-            let outage = Outage::Unanswered {
+            let outage = Outage::NewEndpointUnreachable {
                 closed: closed.clone(),
                 endpoint: kept.first()?.to_string(),
                 reason: reasons.first()?.clone(),

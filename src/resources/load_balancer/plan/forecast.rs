@@ -93,7 +93,8 @@ pub(crate) fn refuse_outage(
     if listens(&before) && !listens(desired) {
         let listeners = vec![SocketAddr::new(desired.bind_address?, desired.port)];
         return Some(
-            refusal(&Outage::Closed { used, listeners }, &endpoint).at(Path::root("bind_address")),
+            refusal(&Outage::ListenerClosed { used, listeners }, &endpoint)
+                .at(Path::root("bind_address")),
         );
     }
     let least = Time::new(Duration::from_secs(10)).ok()?;
@@ -101,7 +102,7 @@ pub(crate) fn refuse_outage(
     let too_short = (is.idle < was.idle.min(least))
         .then_some("idle")
         .or((is.tunnel < was.tunnel.min(least)).then_some("tunnel"))?;
-    Some(refusal(&Outage::Impatient(too_short), &endpoint))
+    Some(refusal(&Outage::TimeoutTooShort(too_short), &endpoint))
 }
 
 /// Explains a refusal. For nodes that are lost, it adds the value that `lost_hosts` needs.

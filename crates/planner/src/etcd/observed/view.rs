@@ -25,7 +25,7 @@ pub(crate) struct MemberView<'a> {
     pub(crate) facts: Option<&'a Facts>,
     pub(crate) member: Option<&'a Member>,
     /// True if the member's data was found on this host.
-    pub(crate) holds: bool,
+    pub(crate) has_data: bool,
 }
 
 /// A member that belongs to no key.
@@ -51,8 +51,14 @@ impl<'a> View<'a> {
             .iter()
             .map(|(name, placement)| {
                 let facts = observed.hosts.get(name).and_then(Host::seen);
-                let member = take(&mut free, |it| holds(facts, it.id));
-                MemberView { name, placement: *placement, facts, member, holds: member.is_some() }
+                let member = take(&mut free, |it| has_data_of(facts, it.id));
+                MemberView {
+                    name,
+                    placement: *placement,
+                    facts,
+                    member,
+                    has_data: member.is_some(),
+                }
             })
             .collect();
         for member_view in member_views.iter_mut().filter(|it| it.member.is_none()) {
@@ -91,7 +97,7 @@ impl<'a> View<'a> {
 
     /// Returns the voters whose hosts are reachable but do not hold their data.
     pub(crate) fn absent(&self) -> impl Iterator<Item = (&MemberView<'a>, &'a Member)> {
-        let member_views = self.member_views.iter().filter(|it| it.facts.is_some() && !it.holds);
+        let member_views = self.member_views.iter().filter(|it| it.facts.is_some() && !it.has_data);
         member_views.filter_map(|it| Some((it, it.member.filter(|member| !member.is_learner)?)))
     }
 
@@ -141,7 +147,7 @@ impl<'a> View<'a> {
 /// Returns the key that a member had before it was removed from the spec or its host was changed.
 fn former_key<'a>(observed: &'a Observed, member: &Member) -> Option<&'a Name> {
     let host_of_member = others(observed).find(|(_, former)| {
-        holds(former.host.seen(), member.id) || member.peer_urls.contains(&former.peer_url)
+        has_data_of(former.host.seen(), member.id) || member.peer_urls.contains(&former.peer_url)
     });
     match host_of_member {
         Some((key, _)) => Some(key),
@@ -156,7 +162,7 @@ fn take<'a>(free: &mut Vec<&'a Member>, is_it: impl Fn(&Member) -> bool) -> Opti
     Some(free.remove(at))
 }
 
-fn holds(facts: Option<&Facts>, id: MemberId) -> bool {
+fn has_data_of(facts: Option<&Facts>, id: MemberId) -> bool {
     facts.and_then(|it| it.data).is_some_and(|it| it.member == id)
 }
 

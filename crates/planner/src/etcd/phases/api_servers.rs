@@ -49,11 +49,11 @@ pub(crate) fn protect(observed: &Observed, step: &Step) -> PhaseResult {
     let member = taken_down(observed, step)?;
     let members = observed.cluster.iter().flat_map(|it| &it.members);
     let others: Vec<_> = members.filter(|it| it.id != member.id && is_serving_voter(it)).collect();
-    let holds = |host: &Host, it: &Member| {
+    let has_data_of = |host: &Host, it: &Member| {
         host.seen().and_then(|facts| facts.data).is_some_and(|data| data.member == it.id)
     };
     let mut staying = others.clone();
-    staying.retain(|it| observed.hosts.values().any(|host| holds(host, it)));
+    staying.retain(|it| observed.hosts.values().any(|host| has_data_of(host, it)));
 
     if let Some(refusal) = proxy_behind(observed, step, member, &staying) {
         return Some(Next::Refuse(refusal));

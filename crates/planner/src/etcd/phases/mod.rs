@@ -163,7 +163,7 @@ fn refuse(view: &View) -> PhaseResult {
         return Some(Next::Refuse(Refusal::StateUnknown(unknown)));
     }
     let stays = |it: &super::observed::view::MemberView| {
-        it.member.is_some_and(|member| !member.is_learner) && (it.holds || it.facts.is_none())
+        it.member.is_some_and(|member| !member.is_learner) && (it.has_data || it.facts.is_none())
     };
     (!view.member_views.iter().any(stays)).then_some(Next::Refuse(Refusal::NothingInCommon))
 }

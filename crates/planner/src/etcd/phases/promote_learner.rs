@@ -36,7 +36,7 @@ fn view_of_member<'a, 'b>(view: &'b View<'a>, learner: &Member) -> Option<&'b Me
         .member_views
         .iter()
         .find(|it| it.member.is_some_and(|member| member.id == learner.id))?;
-    let is_ours = member_view.holds || learner.peer_urls.contains(&view.url(member_view));
+    let is_ours = member_view.has_data || learner.peer_urls.contains(&view.url(member_view));
     is_ours.then_some(member_view)
 }
 
@@ -61,7 +61,7 @@ fn advance_learner(view: &View, member_view: &MemberView, learner: &Member) -> P
     }
     // If the host is unreachable, the phase `add_members` reports it.
     let facts = member_view.facts?;
-    if member_view.holds {
+    if member_view.has_data {
         // A learner with data is restarted like any other member. If that has already failed, reset it: nothing depends on a learner.
         let is_degraded = facts.unit.is_down() || facts.unit == Unit::Stuck;
         let has_start_failed = is_degraded && view.observed.done.started.contains(member_view.name);

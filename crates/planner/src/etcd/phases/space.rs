@@ -30,7 +30,7 @@ pub(crate) fn next(view: &View) -> PhaseResult {
         return Some(Next::Refuse(Refusal::Unreachable(vec![learner.name.clone()])));
     }
     let has_copies = |it: &&MemberView| {
-        it.holds
+        it.has_data
             && it.member.is_some_and(|member| !member.is_learner)
             && it.facts.is_some_and(|facts| !facts.database_copies.is_empty())
     };

@@ -7,7 +7,7 @@ mod revival;
 pub(crate) use self::removal::remove;
 pub(crate) use self::revival::revive;
 use super::bootstrap::names_of;
-use super::finish::renew_refused;
+use super::finish::reissue_rejected_certificates;
 use super::{PhaseResult, consistency, swapped_addresses};
 use crate::Next;
 use crate::etcd::desired::Name;
@@ -23,7 +23,7 @@ pub(crate) fn next(view: &View) -> PhaseResult {
     let data_holders: Vec<_> = view
         .member_views
         .iter()
-        .filter(|member_view| member_view.holds)
+        .filter(|member_view| member_view.has_data)
         .filter_map(MemberView::seen)
         .collect();
     correct_owner(&data_holders)
@@ -64,7 +64,7 @@ fn needs_restart(view: &View, member_view: &MemberView) -> bool {
     let is_down = member_view.member.is_some_and(|member| {
         !member.is_healthy() && !view.cluster.alarms.contains(&(member.id, Alarm::Corrupt))
     });
-    member_view.holds
+    member_view.has_data
         && !has_damage(view, member_view)
         && (is_down || is_half_moved(view, member_view))
 }
@@ -118,7 +118,7 @@ fn waits_for_disk(facts: &Facts) -> bool {
 
 /// Starts or waits for the unhealthy members that hold data, after renewing any rejected certificates. Touches nothing else.
 pub(crate) fn await_data_holders(view: &View) -> PhaseResult {
-    if let Some(step) = renew_refused(view) {
+    if let Some(step) = reissue_rejected_certificates(view) {
         return Some(Next::Act(step));
     }
     // In its first seconds a member has no data yet.
@@ -126,7 +126,7 @@ pub(crate) fn await_data_holders(view: &View) -> PhaseResult {
     let degraded: Vec<_> = view
         .member_views
         .iter()
-        .filter(|member_view| member_view.holds || member_view.facts.is_some_and(is_new))
+        .filter(|member_view| member_view.has_data || member_view.facts.is_some_and(is_new))
         .filter(|member_view| !has_damage(view, member_view))
         .filter(|member_view| member_view.member.is_some_and(|member| !member.is_healthy()))
         .filter_map(MemberView::seen)

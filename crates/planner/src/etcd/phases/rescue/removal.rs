@@ -81,7 +81,7 @@ pub(crate) fn remove(view: &View, member: &Member, host: Option<&Name>) -> Next<
 /// Returns the reason to show for a removal that the planner has already decided on.
 fn removal_reason(view: &View, member: &Member) -> RemovalReason {
     let has_data_on_desired_host = view.member_views.iter().any(|member_view| {
-        member_view.holds && member_view.member.is_some_and(|own| own.id == member.id)
+        member_view.has_data && member_view.member.is_some_and(|own| own.id == member.id)
     });
     // Such a member is removed only if that data is corrupt or damaged.
     if has_data_on_desired_host {

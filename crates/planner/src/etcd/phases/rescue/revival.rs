@@ -10,7 +10,7 @@ use crate::etcd::observed::view::others;
 use crate::etcd::observed::{Facts, MemberId, Observed, Owner, Unit, quorum};
 use crate::etcd::phases::PhaseResult;
 use crate::etcd::phases::bootstrap::names_of;
-use crate::etcd::phases::finish::{is_for_others, is_refused};
+use crate::etcd::phases::finish::{has_certificates_for_other_names, has_unusable_certificates};
 use crate::etcd::refusal::Refusal;
 use crate::etcd::steps::Step;
 
@@ -93,7 +93,9 @@ fn holds_our_data(observed: &Observed, facts: &Facts) -> bool {
 
 /// Returns the next step that gets the members with intact data running: certificates first, then settings, starts and restarts.
 fn start(desired: &Desired, observed: &Observed, intact: &[(&Name, &Facts)]) -> PhaseResult {
-    let refused = names_of(intact, |facts| is_refused(facts) || is_for_others(facts));
+    let refused = names_of(intact, |facts| {
+        has_unusable_certificates(facts) || has_certificates_for_other_names(facts)
+    });
     if !refused.is_empty() {
         return Some(Next::Act(Step::IssueCertificates { hosts: refused }));
     }

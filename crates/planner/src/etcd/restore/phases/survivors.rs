@@ -3,7 +3,7 @@
 use super::{MemberView, names, stop};
 use crate::Next;
 use crate::etcd::observed::Unit;
-use crate::etcd::phases::finish::{is_for_others, is_refused};
+use crate::etcd::phases::finish::{has_certificates_for_other_names, has_unusable_certificates};
 use crate::etcd::phases::rescue::reconfigure;
 use crate::etcd::restore::{Observed, Refusal, Step, Wanted};
 use crate::etcd::{self, Desired};
@@ -62,7 +62,9 @@ fn relocate(
         is_selected(host) && host.facts.is_address_gone && address_on_disk != Some(host.address)
     };
     let refused = names(hosts, |host| {
-        has_moved(host) && (is_refused(host.facts) || is_for_others(host.facts))
+        has_moved(host)
+            && (has_unusable_certificates(host.facts)
+                || has_certificates_for_other_names(host.facts))
     });
     if !refused.is_empty() {
         return Some(etcd::Step::IssueCertificates { hosts: refused });
