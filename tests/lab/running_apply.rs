@@ -38,6 +38,16 @@ pub(crate) fn during(at: &Workspace, words: &str) -> Running {
     wait_for_step(&at.path(LOG), running, words)
 }
 
+/// Starts an apply, and returns once it has logged that it is waiting for `reason`.
+#[track_caller]
+pub(crate) fn while_waiting_for(at: &Workspace, reason: &str) -> Running {
+    let running = start(at, &[]);
+    let text = format!("waiting for {reason}");
+    let is_logged = wait_for_line(&at.path(LOG), &running, &text, LIMIT, |it| it.contains(&text));
+    assert!(is_logged, "it was never {text}:\n{}", Run::new("apply", &running.end()).text);
+    running
+}
+
 /// Like [`during`], but spawns this apply command.
 #[track_caller]
 pub(crate) fn during_command(at: &Workspace, mut command: Command, words: &str) -> Running {

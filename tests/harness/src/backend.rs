@@ -109,6 +109,7 @@ struct State {
     /// The delay of each health check, in milliseconds.
     delay: AtomicU64,
     connections: AtomicUsize,
+    failed_checks: AtomicUsize,
 }
 
 impl Server {
@@ -141,6 +142,11 @@ impl Server {
     pub fn connections(&self) -> usize {
         self.state.connections.load(Ordering::SeqCst)
     }
+
+    /// Returns the number of health checks that the server has answered with "not ready".
+    pub fn failed_checks(&self) -> usize {
+        self.state.failed_checks.load(Ordering::SeqCst)
+    }
 }
 
 /// Answers requests until the client disconnects. Ignores clients that do not speak TLS.
@@ -153,7 +159,10 @@ fn serve(name: &str, stream: TcpStream, config: Arc<ServerConfig>, state: &State
             std::thread::sleep(Duration::from_millis(state.delay.load(Ordering::SeqCst)));
         }
         let (status, text) = match (is_check, !state.is_unready.load(Ordering::SeqCst)) {
-            (true, false) => ("500 Internal Server Error", "not ready"),
+            (true, false) => {
+                state.failed_checks.fetch_add(1, Ordering::SeqCst);
+                ("500 Internal Server Error", "not ready")
+            }
             (true, true) => ("200 OK", "ready"),
             (false, _) => ("200 OK", name),
         };

@@ -44,13 +44,18 @@ mod soak {
         let mut service = Command::new("faketime");
         service.args(["-f", "+30d"]).arg(agents::built()).args(stop_service(on, "a"));
         service.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").stdout(Stdio::null()).process_group(0);
+        let log = on.path("future.log");
+        service.stderr(fs::File::create(&log).unwrap());
         let Ok(mut service) = service.spawn() else {
             return record_or_fail_in_ci(
                 "faketime is not installed; `scripts/setup all` installs it",
             );
         };
         wait_for("a snapshot from the future", || dates().into_iter().find(|it| tomorrow < *it));
-        std::thread::sleep(std::time::Duration::from_secs(2));
+        // The service logs the snapshot after it has applied the retention.
+        wait_for("the retention", || {
+            fs::read_to_string(&log).unwrap().contains("saved snapshot").then_some(())
+        });
         kill_process_group(Pid::from_child(&service), Signal::KILL).unwrap();
         service.wait().unwrap();
         assert!(

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use formats::balancer::{REPORT, Report};
 use harness::backend::{Client, Server, Trust, ask, wait_until};
 use harness::engine::Engine;
 use harness::local_hosts::processes_of;
@@ -27,7 +28,11 @@ fn fill(on: &Workspace, engine: &str) -> (Client, Vec<TcpStream>) {
     let mut first = Client::connect(on.front("lb1"), &on.trust).unwrap();
     assert!(first.ask().is_some());
     let others = (0..170).map(|_| TcpStream::connect(on.front("lb1")).unwrap()).collect();
-    sleep(Duration::from_secs(3));
+    let report = on.root("lb1").join("run/haproxy-api").join(REPORT);
+    wait_until("the proxy is full", || {
+        let text = fs::read_to_string(&report).unwrap_or_default();
+        serde_json::from_str::<Report>(&text).is_ok_and(|it| it.nearly_full.is_some())
+    });
     assert!(is_alive(on), "keepalived would give up the virtual IP");
     assert!(first.ask().is_some());
     on.plan().prints("is close to its limit of connections").prints("Raise `max_connections`");
@@ -60,7 +65,11 @@ mod ci {
         on.apply_until_clean();
         // HAProxy has not seen a client yet, like a new holder of the virtual IP.
         on.servers.values().for_each(|it| it.set_delay(Duration::from_millis(700)));
-        sleep(Duration::from_secs(5));
+        // Each check of HAProxy opens a connection, and two failed ones would mark the backend as down.
+        let before = ["cp1", "cp2"].map(|it| (it, on.servers[it].connections()));
+        wait_until("HAProxy has checked the slow backends repeatedly", || {
+            before.iter().all(|(name, count)| on.servers[*name].connections() >= count + 10)
+        });
         assert!(ask(on.front("lb1"), &on.trust).is_some());
     }
 
@@ -109,7 +118,7 @@ mod ci {
 
         server.set_ready(false);
         let (before, began) = (server.connections(), Instant::now());
-        sleep(Duration::from_secs(6));
+        wait_until("the proxy has seen eight checks fail", || server.failed_checks() >= 8);
         let opened = server.connections() - before;
         assert!(opened <= 2, "{opened} connections in {:?}", began.elapsed());
         assert!(kubelet.ask().is_some());

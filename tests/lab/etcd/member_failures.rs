@@ -1,7 +1,7 @@
 //! Tests of etcd members that are killed, frozen or partitioned, or that lose their data.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use harness::engine::Engine;
 use harness::lab::cluster::{ABC, Cluster};
@@ -10,7 +10,7 @@ use harness::versions::ETCD;
 
 use super::client::Client;
 use super::running_apply::{during_a_roll, quota};
-use crate::running_apply::{converges, during};
+use crate::running_apply::{converges, during, while_waiting_for};
 
 const ALL: [usize; 3] = [0, 1, 2];
 /// The longest write pause after the leader dies: up to twice the election timeout, plus the client's request timeout.
@@ -46,8 +46,9 @@ mod soak {
         on.lab.ssh(hung, "systemctl kill -s STOP etcd-prod");
         on.spec(ETCD, &ABC, &quota(1));
         let before = ALL.map(|it| on.pid(it));
-        let running = harness::processes::Running::new(on.at.spawn_apply(|_| ()));
-        thread::sleep(Duration::from_secs(10));
+        let running = while_waiting_for(&on.at, &format!("{} to become healthy", ABC[hung].0));
+        // The apply observes the members again in this time. It restarts the hung one only after 30 s.
+        thread::sleep(Duration::from_secs(5));
         assert_eq!(ALL.map(|it| on.pid(it)), before, "nothing restarts meanwhile");
         on.lab.ssh(hung, "systemctl kill -s CONT etcd-prod");
         converges(&on.at, running);
@@ -82,6 +83,16 @@ mod soak {
     }
 }
 
+/// Starts etcd on a host, and waits until it has exited by itself.
+#[track_caller]
+fn start_until_exit(on: &Cluster, host: usize) {
+    let since = SystemTime::now();
+    on.lab.ssh(host, "systemctl start --no-block etcd-prod");
+    until_within(Duration::from_mins(1), "etcd exits, and systemd restarts it", || {
+        on.journal(&[host], since).contains("Scheduled restart job").then_some(())
+    });
+}
+
 /// Asserts that a member without data does not found its own cluster, and that the data of a removed member cannot serve.
 fn data_is_lost_and_comes_back(on: &Cluster, client: &Client) {
     let lost = follower(on);
@@ -90,8 +101,7 @@ fn data_is_lost_and_comes_back(on: &Cluster, client: &Client) {
     let cluster = field(&ids, "\"ClusterID\"");
     on.lab.ssh(lost, "systemctl stop etcd-prod && mv /var/lib/etcd/prod /var/lib/etcd/old");
     // The start fails, because the member has been bootstrapped before.
-    on.lab.ssh(lost, "systemctl start --no-block etcd-prod");
-    thread::sleep(Duration::from_secs(3));
+    start_until_exit(on, lost);
     let alone = on.try_etcdctl(lost, &["endpoint", "status"]);
     assert!(alone.is_err(), "it serves without its data: {alone:?}");
     on.at.plan().run.prints(&format!("{name}: the member's data is missing"));
@@ -102,8 +112,7 @@ fn data_is_lost_and_comes_back(on: &Cluster, client: &Client) {
 
     on.lab.ssh(lost, "systemctl stop etcd-prod && mv /var/lib/etcd/prod /var/lib/etcd/new");
     on.lab.ssh(lost, "mv /var/lib/etcd/old /var/lib/etcd/prod");
-    on.lab.ssh(lost, "systemctl start --no-block etcd-prod");
-    thread::sleep(Duration::from_secs(3));
+    start_until_exit(on, lost);
     let old = on.try_etcdctl(lost, &["endpoint", "health"]);
     assert!(old.is_err(), "it serves with the data of a member that was removed: {old:?}");
     on.lab.ssh(lost, "systemctl stop etcd-prod; mv /var/lib/etcd/prod /var/lib/etcd/old");

@@ -102,7 +102,9 @@ fn keeps_clients_during_common_pause(on: &Front, listeners: &Listeners) {
     load.runs_on();
     let lap = during(&load, "all backends pause", || on.servers.pause_all(&on.lab));
     assert_eq!(lap.failed, 0, "{lap:?}");
+    let (holder, _) = on.settled_on(&BOTH);
     on.servers.pause_etcd(&on.lab, &[0, 1, 2]);
+    on.until_all_backends_fail(holder);
     sleep(PATIENCE);
     on.servers.resume_etcd(&on.lab);
     listeners.assert_cut(&[], FAILOVER);
@@ -148,6 +150,10 @@ fn moves_address_to_node_with_backend(on: &Front) {
         assert_eq!(on.holders(&BOTH), [holder], "no node has a backend");
         sleep(Duration::from_millis(200));
     }
+    for host in BOTH {
+        on.until_all_backends_fail(host);
+    }
+    assert_eq!(on.holders(&BOTH), [holder], "no node has a backend");
     listeners.assert_cut(&[], FAILOVER);
     on.lab.heal();
 

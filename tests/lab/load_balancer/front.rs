@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use formats::balancer::{CheckResult, REPORT, Report};
 use harness::backend::{Trust, ask};
 use harness::engine::Engine;
 use harness::lab::Lab;
@@ -128,6 +129,25 @@ impl Front {
             _ => None,
         });
         (holder, took)
+    }
+
+    /// Waits until the report of the monitor on a host meets a condition.
+    #[track_caller]
+    pub(crate) fn until_reported(&self, host: usize, what: &str, is_met: impl Fn(&Report) -> bool) {
+        until(what, || {
+            let text = self.lab.ssh(host, &format!("cat /run/haproxy-api/{REPORT} || true"));
+            let report: Report = serde_json::from_str(&text).ok()?;
+            is_met(&report).then_some(())
+        });
+    }
+
+    /// Waits until the monitor on a host has seen all backends fail.
+    #[track_caller]
+    pub(crate) fn until_all_backends_fail(&self, host: usize) {
+        self.until_reported(host, "the monitor sees all backends fail", |report| {
+            let has_passing = report.results.values().any(|it| *it == CheckResult::Passed);
+            !report.results.is_empty() && !has_passing
+        });
     }
 
     /// Returns the main process ID of a unit, or "0" if it has none.

@@ -77,6 +77,8 @@ fn leaves_address_to_node_without_firewall() {
         let was_holder = on.holders(&BOTH) == [walled];
         on.lab.ssh(walled, FIREWALL);
         serves_from(on, 1 - walled, &format!("a firewall on h{walled}, holder: {was_holder}"));
+        on.until_reported(walled, "the node behind the firewall yields", |report| report.yields);
+        assert_eq!(on.holders(&BOTH), [1 - walled]);
         if was_holder {
             assert_yielded_at_once(on, walled);
         }
@@ -101,6 +103,8 @@ fn leaves_address_to_node_that_is_not_cut_off() {
     for fault in ["the holder is cut off", "the standby is cut off"] {
         on.lab.partition(&[holder], &[survivor, BACKENDS]);
         serves_from(on, survivor, fault);
+        on.until_reported(holder, "the isolated node yields", |report| report.yields);
+        assert_eq!(on.holders(&BOTH), [survivor], "{fault}");
         on.lab.heal();
         recovers_without_apply(on);
     }
@@ -111,8 +115,11 @@ fn leaves_address_to_node_that_is_not_cut_off() {
     });
 
     on.lab.cut_power(holder);
-    sleep(Duration::from_secs(6));
+    // A node would count as isolated if it lost its backends within 5 s of its peers. A peer is reported after that time.
+    on.until_reported(survivor, "the peer is silent", |report| !report.silent_peers.is_empty());
+    sleep(Duration::from_secs(1));
     on.servers.pause_etcd(&on.lab, &[0, 1, 2]);
+    on.until_all_backends_fail(survivor);
     sleep(Duration::from_secs(8));
     assert_eq!(on.holders(&[survivor]), [survivor], "the last node never yields");
 }

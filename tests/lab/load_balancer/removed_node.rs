@@ -23,6 +23,9 @@ fn keeps_virtual_ip_from_removed_node() {
     on.lab.start(0);
     until("keepalived runs there", || (on.pid(0, "keepalived-api") != "0").then_some(()));
     // The node takes the address before it has any evidence.
+    on.until_reported(0, "the removed node yields", |report| report.yields);
+    until("it has released the address", || on.holders(&[0]).is_empty().then_some(()));
+    // The node must not take the address again. The wait is several times as long as a takeover.
     sleep(Duration::from_secs(3));
     // Either remaining node may get the address. keepalived postpones the holder's next advertisement whenever a packet arrives, even
     // one that it discards. So the packets of the removed node can silence the holder, and the standby then takes over.

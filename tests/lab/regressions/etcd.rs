@@ -1,6 +1,6 @@
 //! Regression tests for the disks, addresses, logins and units of etcd hosts.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use harness::engine::Engine;
@@ -130,11 +130,24 @@ mod soak {
         let Some(on) = configured(1, "") else { return };
         let keys = on.lab.hosts[0].root().join("root/.ssh/authorized_keys");
         let content = fs::read(&keys).unwrap();
+        // Without the key, the test cannot log in to read the journal.
+        on.lab.ssh(
+            0,
+            "systemd-run --quiet -p StandardOutput=file:/root/journal journalctl -f -n 0 -o cat",
+        );
+        let journal = on.lab.hosts[0].root().join("root/journal");
         fs::write(&keys, "").unwrap();
+        let began = Instant::now();
         thread::scope(|scope| {
             scope.spawn(|| on.at.apply());
+            until("sshd rejects a login", || {
+                fs::read_to_string(&journal)
+                    .ok()?
+                    .contains("authenticating user root")
+                    .then_some(())
+            });
             // About as long as cloud-init takes to install the key.
-            thread::sleep(Duration::from_secs(8));
+            thread::sleep(Duration::from_secs(8).saturating_sub(began.elapsed()));
             fs::write(&keys, content).unwrap();
         });
     }

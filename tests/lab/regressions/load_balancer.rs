@@ -6,12 +6,17 @@ use std::time::Duration;
 
 use harness::engine::Engine;
 use harness::load::Load;
-use harness::processes::until;
+use harness::processes::{until, until_within};
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use crate::load_balancer::faults::etcd_pauses;
 use crate::load_balancer::front::{Front, LBS};
 use crate::load_balancer::moves::Moves;
+
+/// A command that wraps `apt-get` in a script, which copies its errors to `/root/apt-errors`.
+const RECORD_APT_ERRORS: &str = r#"mkdir /usr/lib/wrapped && mv /usr/bin/apt-get /usr/lib/wrapped/ &&
+printf '%s\n' '#!/bin/sh' '/usr/lib/wrapped/apt-get "$@" 2>/root/apt-error' 'code=$?' \
+    'tee -a /root/apt-errors </root/apt-error >&2' 'exit $code' >/usr/bin/apt-get && chmod +x /usr/bin/apt-get"#;
 
 fn created() -> Option<Front> {
     let on = Front::new(Engine::Terraform, 3)?;
@@ -29,11 +34,16 @@ mod soak {
         let (holder, _) = on.settled_on(&[0, 1]);
         let address = format!("{}/24 dev host0", on.lab.address(1 - holder));
         let boot = format!(
-            "systemctl stop keepalived-api; ip address del {address}; systemctl start --no-block keepalived-api; sleep 5; ip address add {address}"
+            "systemctl stop keepalived-api; ip address del {address}; systemctl start --no-block keepalived-api; sleep 5; \
+             systemctl is-active keepalived-api >/root/state; ip address add {address}; mv /root/state /root/state-without-address"
         );
         on.lab.ssh(1 - holder, &format!("systemd-run sh -c 'sleep 1; {boot}'"));
+        let state = on.lab.hosts[1 - holder].root().join("root/state-without-address");
+        let state = until("the address is back", || fs::read_to_string(&state).ok());
+        assert_eq!(state.trim(), "activating", "keepalived waits for the address");
+        until("keepalived runs", || (on.pid(1 - holder, "keepalived-api") != "0").then_some(()));
         // The virtual IP must not move. The wait is several times as long as a takeover.
-        thread::sleep(Duration::from_secs(20));
+        thread::sleep(Duration::from_secs(10));
         assert_eq!(on.holders(&[0, 1]), [holder]);
         on.lab.cut_power(holder);
         on.settled_on(&[1 - holder]);
@@ -53,11 +63,15 @@ mod soak {
         let Some(on) = Front::bare(Engine::Terraform, 2) else { return };
         on.spec_with(&LBS[..1], &[0], "");
         let root = on.lab.hosts[0].root();
+        on.lab.ssh(0, RECORD_APT_ERRORS);
         let lock = File::create(root.join("var/lib/apt/lists/lock")).unwrap();
         fcntl_lock(&lock, FlockOperation::LockExclusive).unwrap();
         thread::scope(|scope| {
             scope.spawn(|| on.at.apply());
-            until("the host is ours", || fs::read_dir(root.join("var/lib/ha-agent/records")).ok());
+            until_within(Duration::from_mins(2), "apt-get meets the lock", || {
+                let errors = fs::read_to_string(root.join("root/apt-errors")).ok()?;
+                errors.contains("Could not get lock /var/lib/apt/lists/lock").then_some(())
+            });
             // About as long as another `apt-get update` holds the lock.
             thread::sleep(Duration::from_secs(10));
             drop(lock);
@@ -91,7 +105,11 @@ mod soak {
         let rule =
             rule.replace("10.0.0.11", on.lab.address(0)).replace("10.0.0.12", on.lab.address(1));
         on.lab.ssh(holder, &format!("echo '{rule}' | nft -f -"));
-        on.lab.ssh(2, "sed -i 's/advert_int 1/advert_int 0.05/' other.conf; systemctl restart other; sleep 3; systemctl stop other");
+        on.lab
+            .ssh(2, "sed -i 's/advert_int 1/advert_int 0.05/' other.conf; systemctl restart other");
+        until("it advertises again", || (on.holders(&[2]) == [2]).then_some(()));
+        // The wait is several times as long as a takeover.
+        on.lab.ssh(2, "sleep 3; systemctl stop other");
         assert_eq!((on.holders(&[0, 1]), moves.since(holder).1), (vec![holder], 0));
     }
 }
