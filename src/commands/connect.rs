@@ -6,14 +6,12 @@ use std::path::Path;
 
 use planner::health::CommonCause;
 use serde_json::{Value as Json, json};
-use tfplugin::value::Value;
 
 use super::clusters::{self, Listing};
 use super::knowledge::Knowledge;
 use super::ssh_options::{HEADING, SshOptions};
 use super::terminal::{Format, say};
 use crate::lifecycle::import::host_of;
-use crate::lifecycle::recorded_config;
 use crate::provider::host_model::HostModel;
 use crate::provider::inventory::explained;
 use crate::provider::to_saved_settings;
@@ -47,11 +45,10 @@ pub(super) struct Arguments {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> io::Result<String> {
-    let host = |model: &HostModel| recorded_config::host(&Value::Known(model.clone()));
-    let hosts: Vec<Json> = arguments.hosts.iter().map(host).collect();
-    let learned = Knowledge::of_user()?.connect(&arguments.login()?, &hosts).await?;
-    let causes = CommonCause::group(&learned.silent);
-    if learned.entries.is_empty() {
+    let hosts = arguments.hosts.iter().map(HostModel::to_stored).collect();
+    let discovered = Knowledge::of_user()?.connect(&arguments.login()?, hosts).await?;
+    let causes = CommonCause::group(&discovered.unreachable);
+    if discovered.entries.is_empty() {
         let causes: Vec<String> = causes.iter().map(|cause| format!("{cause}.")).collect();
         let hint = if causes.is_empty() {
             "The hosts answer, but have no record of a finished apply. Name a host of etcd or the control plane."
@@ -66,7 +63,7 @@ pub(super) async fn run(arguments: &Arguments) -> io::Result<String> {
     for cause in causes {
         say(&format!("Warning: cannot ask {cause}."));
     }
-    let listings: Vec<Listing> = clusters::listings(learned.entries);
+    let listings: Vec<Listing> = clusters::listings(discovered.entries);
     let next = "Next, run `terraform-provider-ha status`. To add a node pool or a load balancer that is not listed, connect to one of its hosts.";
     arguments.format.choose(&listings, format!("{}\n\n{next}", clusters::text(&listings)))
 }

@@ -107,7 +107,7 @@ pub(super) async fn run(arguments: &Arguments) -> io::Result<String> {
     }
     let known = control_plane(&knowledge, name).await?;
     let credentials = sign(&knowledge, &known, subject).await?;
-    let ca = known.access["ca_certificate"].as_str().unwrap_or_default();
+    let ca = known.access.ca_certificate.as_deref().unwrap_or_default();
     let endpoint = endpoint(&knowledge, &known)
         .await
         .map_err(|errors| io::Error::other(explained(&errors)))?;
@@ -136,7 +136,7 @@ async fn endpoint(
     knowledge: &Knowledge,
     known: &Known,
 ) -> Result<String, tfplugin::diagnostics::Diagnostics> {
-    let (client, access) = (knowledge.client(&known.provider)?, configured(&known.access)?);
+    let (client, access) = (knowledge.client(&known.provider)?, configured(known.access.json())?);
     Ok(crate::attributes::kubeconfig::endpoint_in_use(&client, &Value::Known(access)).await)
 }
 
@@ -158,7 +158,7 @@ async fn sign(
 ) -> io::Result<Credentials> {
     let signing = async {
         let client = knowledge.client(&known.provider)?;
-        let access = Value::Known(configured(&known.access)?);
+        let access = Value::Known(configured(known.access.json())?);
         credentials(&client, &access, subject, &Context::new(CancellationToken::new(), LIMIT)).await
     };
     signing.await.map_err(|errors| io::Error::other(explained(&errors)))

@@ -13,13 +13,14 @@ use planner::health::{Space, Unusable};
 
 use super::journal::Journal;
 use crate::drivers::ca_rotation::read_text;
+use crate::drivers::records::{EtcdRecord, RecordType as _};
 use crate::drivers::signing::{ClientKey, Issuer};
 use crate::drivers::{Issued, split_answers};
 use crate::engine::record::Claim;
 use crate::engine::{Fleet, FleetKey, chain};
 
 /// The resource kind in the records on hosts.
-pub const KIND: &str = "etcd_cluster";
+pub const KIND: &str = EtcdRecord::KIND;
 
 /// The quota of a member that was started without one.
 const DEFAULT_QUOTA: u64 = 2 << 30;

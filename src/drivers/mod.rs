@@ -29,7 +29,7 @@ mod owned_resource;
 mod ownership;
 pub mod preinstall;
 pub mod programs;
-pub mod record_order;
+pub mod records;
 mod renewal;
 mod services;
 mod short_record;
@@ -44,5 +44,4 @@ pub use self::ownership::{
     Marker, Recorded, Unrecorded, interrupted_creation_id, record_name, recorded, write_record,
 };
 pub use self::services::{Act, Running, remove_service, run_service, stamp, stamp_path};
-pub use self::short_record::holders;
 pub use self::signing::Issued;

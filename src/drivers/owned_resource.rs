@@ -8,6 +8,7 @@ use host::{HostError, HostName, Locked};
 use planner::host::Owner;
 use serde_json::{Map, Value as Json};
 
+use super::records::is_same;
 use super::short_record::{holders, shorten};
 use super::{Marker, Recorded, interrupted_creation_id, marks, record_name, seen, write_record};
 use crate::engine::Fleet;
@@ -128,40 +129,5 @@ impl OwnedResource {
             ..self.record_for(host.name(), true)
         };
         write_record(host, &self.claim, &record).await
-    }
-}
-
-/// Returns true if two configurations are equal. A missing attribute equals null: it was added by a later provider version.
-pub(super) fn is_same(one: &Map<String, Json>, other: &Map<String, Json>) -> bool {
-    let agree = |key: &String| {
-        let [one, other] = [one, other].map(|it| it.get(key).unwrap_or(&Json::Null));
-        match (one, other) {
-            (Json::Object(one), Json::Object(other)) => is_same(one, other),
-            _ => one == other,
-        }
-    };
-    one.keys().chain(other.keys()).all(agree)
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn ignores_attributes_that_came_later() {
-        let check = |one: &Json, other: &Json, expected: bool| {
-            let [one, other] = [one, other].map(|it| it.as_object().unwrap());
-            assert_eq!((is_same(one, other), is_same(other, one)), (expected, expected));
-        };
-        let recorded = json!({"port": 1, "audit": {"age": 2}});
-        check(
-            &recorded,
-            &json!({"port": 1, "audit": {"age": 2, "size": null}, "disk": null}),
-            true,
-        );
-        check(&recorded, &json!({"port": 1, "audit": {"age": 2, "size": 3}}), false);
-        check(&recorded, &json!({"port": 1, "audit": null}), false);
     }
 }

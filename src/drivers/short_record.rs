@@ -32,7 +32,7 @@ pub(super) fn shorten(applied: &Map<String, Json>) -> Option<Map<String, Json>> 
 }
 
 /// Returns the nodes that store the list of all nodes, by their keys, if `applied` is from a short record.
-pub fn holders(applied: &Map<String, Json>) -> Option<&Map<String, Json>> {
+pub(super) fn holders(applied: &Map<String, Json>) -> Option<&Map<String, Json>> {
     applied.get(HOLDERS)?.as_object()
 }
 

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -76,11 +75,6 @@ impl Record {
         let text = serde_json::to_string_pretty(&stored)?;
         Ok(text + "\n")
     }
-}
-
-/// Reads the attributes that a view `T` has from an applied configuration. Returns `None` if one of them has another type.
-pub fn view<T: DeserializeOwned>(applied: &Map<String, Value>) -> Option<T> {
-    T::deserialize(applied).ok()
 }
 
 /// The identity of the resource that a run works on, according to the Terraform state.

@@ -7,7 +7,6 @@ mod notation;
 use host::{HostName, WaitPolicy};
 use tfplugin::api::ImportKey;
 use tfplugin::diagnostics::Diagnostic;
-use tfplugin::model::configured;
 use tfplugin::path::Path;
 use tfplugin::schema::Check;
 use tfplugin::value::{Datum, Value};
@@ -15,7 +14,8 @@ use tfplugin::value::{Datum, Value};
 pub use self::identity::HostResourceIdentity;
 pub use self::notation::import_command;
 use self::notation::{format_host, parse_host};
-use crate::drivers::{Unrecorded, backup, holders, recorded};
+use crate::drivers::records::{NodePoolRecord, RecordType as _, is_short};
+use crate::drivers::{Unrecorded, backup, recorded};
 use crate::engine::record::Record;
 use crate::provider::host_model::{HostModel, target};
 use crate::provider::{Client, Unresolved};
@@ -178,13 +178,14 @@ impl ImportTarget {
         client: &Client,
     ) -> Result<Record, Diagnostic> {
         let record = self.stored_record(kind, name, client).await?;
-        let Some(nodes) = holders(&record.applied) else { return Ok(record) };
+        let holders = NodePoolRecord::of(&record).and_then(|pool| pool.nodes_listed_on);
+        let Some(holders) = holders else { return Ok(record) };
         let mut reasons = Vec::new();
-        for (key, node) in nodes {
-            let holder =
-                Self { host: configured(&node["host"]).unwrap_or_default(), ..self.clone() };
+        for (key, node) in holders {
+            let host = HostModel::from_stored(&node.host).unwrap_or_default();
+            let holder = Self { host, ..self.clone() };
             match holder.stored_record(kind, name, client).await {
-                Ok(it) if it.id == record.id && holders(&it.applied).is_none() => return Ok(it),
+                Ok(it) if it.id == record.id && !is_short(&it) => return Ok(it),
                 Ok(_) => reasons
                     .push(format!("{key}: {}: the host does not have the list.", holder.shown())),
                 Err(error) => reasons

@@ -23,11 +23,11 @@ impl Known {
         let name = self.name();
         let layer = match self.resource.as_str() {
             "ha_etcd_cluster" => {
-                let access = Value::Known(configured(&self.access)?);
+                let access = Value::Known(configured(self.access.json())?);
                 Some(Layer::Etcd(etcd_access::open(&access, &at, client).map_err(error)?.0))
             }
             "ha_control_plane" => {
-                let access = Value::Known(configured(&self.access)?);
+                let access = Value::Known(configured(self.access.json())?);
                 let (access, _) =
                     control_plane_access::open(&access, &at, client).map_err(error)?;
                 Some(Layer::ControlPlane(access))
@@ -47,8 +47,8 @@ impl Known {
             Diagnostic::error("Unknown resource type", detail)
         })?;
         let mut targets = BTreeMap::new();
-        for (key, host) in self.access["hosts"].as_object().into_iter().flatten() {
-            let host: HostModel = configured(&host["host"])?;
+        for (key, entry) in &self.access.hosts {
+            let host = HostModel::from_stored(&entry.host)?;
             targets.insert(key.into(), target(&host, key, &at, client, None).map_err(error)?);
         }
         // Nothing locks a host through this fleet, so the lock needs no name.

@@ -2,12 +2,14 @@
 
 use host::{Target, Transport, ssh};
 use planner::host::MachineId;
-use tfplugin::diagnostics::Diagnostic;
+use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
+use tfplugin::model::configured;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::{Client, Unknown, Unresolved};
+use crate::drivers::records::HostObject;
 use crate::validation::checks::{self, parse_host_key};
 
 model! {
@@ -46,6 +48,27 @@ model! {
 }
 
 impl HostModel {
+    /// Validates a stored `host` object as if it were in a configuration.
+    pub(crate) fn from_stored(host: &HostObject) -> Result<Self, Diagnostics> {
+        configured(&serde_json::json!(host))
+    }
+
+    /// Converts the model into its stored form. Unknown values become null.
+    pub(crate) fn to_stored(&self) -> HostObject {
+        HostObject {
+            address: self.address.known().cloned(),
+            port: self.port.known().copied(),
+            user: self.user.known().cloned(),
+            connection: self.connection.known().cloned(),
+            host_key: self.host_key.known().cloned(),
+            instance_id: self.instance_id.known().cloned(),
+            zone: self.zone.known().cloned(),
+            transport: self.transport.known().cloned(),
+            root: self.root.known().cloned(),
+            unknown: serde_json::Map::new(),
+        }
+    }
+
     /// Returns true if the host is a directory on this machine, or `None` if `transport` is not known yet.
     pub fn is_local(&self) -> Option<bool> {
         match &self.transport {

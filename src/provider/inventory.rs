@@ -17,7 +17,9 @@ use tfplugin::diagnostics::Diagnostics;
 use tfplugin::serve::state_directory;
 
 use super::host_key_pins::HostKeyPins;
+use super::stored_access::StoredAccess;
 use crate::drivers::local_file::{create_file, remove_file, replace_file};
+use crate::drivers::records::HostObject;
 use crate::engine::FleetKey;
 use crate::engine::record::Record;
 
@@ -42,35 +44,34 @@ pub(crate) struct Known {
     pub(crate) provider: Json,
     /// The resource's attribute `access`. For a resource without that attribute, an object with `name` and `hosts` in the same form, and
     /// with `cluster`.
-    pub(crate) access: Json,
+    pub(crate) access: StoredAccess,
 }
 
 impl Known {
     /// Returns the name of the resource.
     pub(crate) fn name(&self) -> &str {
-        self.access["name"].as_str().unwrap_or_default()
+        self.access.name.as_deref().unwrap_or_default()
     }
 
     /// Returns the name of the etcd cluster of a backup, or of the control plane of a node pool.
     pub(crate) fn cluster(&self) -> Option<&str> {
-        self.access["cluster"].as_str()
+        self.access.cluster.as_deref()
     }
 
     /// Returns the endpoint of a control plane.
     pub(crate) fn endpoint(&self) -> Option<&str> {
-        self.access["endpoint"].as_str().filter(|_| self.resource == "ha_control_plane")
+        self.access.endpoint.as_deref().filter(|_| self.resource == "ha_control_plane")
     }
 
     /// Lists the endpoints of a control plane that stay open during a move.
     pub(crate) fn previous_endpoints(&self) -> Vec<&str> {
-        let list = self.access["previous_endpoints"].as_array().into_iter().flatten();
-        list.filter_map(Json::as_str).collect()
+        self.access.previous_endpoints.iter().map(String::as_str).collect()
     }
 
     /// Lists the name and the SSH address of each host.
     pub(crate) fn hosts(&self) -> impl Iterator<Item = (&str, &str)> {
-        let hosts = self.access["hosts"].as_object().into_iter().flatten();
-        hosts.map(|(name, it)| (name.as_str(), it["host"]["address"].as_str().unwrap_or_default()))
+        let hosts = self.access.hosts.iter();
+        hosts.map(|(name, it)| (name.as_str(), it.host.address.as_deref().unwrap_or_default()))
     }
 
     /// Returns the kind of layer, unless the resource is a backup or a node pool.
@@ -83,11 +84,19 @@ impl Known {
         }
     }
 
+    /// Returns the SSH key that this entry has for the host `name`, unless `host` describes another machine.
+    fn host_key(&self, name: &str, host: &HostObject) -> Option<&String> {
+        let saved = &self.access.hosts.get(name)?.host;
+        if saved.address != host.address || saved.is_other_instance(host) {
+            return None;
+        }
+        saved.host_key.as_ref()
+    }
+
     /// Returns the zone of each host.
     pub(crate) fn zones(&self) -> Zones {
-        let hosts = self.access["hosts"].as_object().into_iter().flatten();
-        let zone = |entry: &Json| entry["host"]["zone"].as_str().map(str::to_owned);
-        Zones(hosts.map(|(name, entry)| (name.clone(), zone(entry))).collect())
+        let hosts = self.access.hosts.iter();
+        Zones(hosts.map(|(name, entry)| (name.clone(), entry.host.zone.clone())).collect())
     }
 
     /// Returns the zone whose loss the resource would not survive, if there is one.
@@ -96,7 +105,7 @@ impl Known {
             Some(Role::Etcd) => Asset::Quorum,
             Some(Role::ControlPlane) => Asset::ApiServers,
             Some(Role::LoadBalancer) => Asset::LoadBalancers,
-            None if self.access[KEEPS_SNAPSHOTS] == true => Asset::Snapshots,
+            None if self.access.keeps_snapshots == Some(true) => Asset::Snapshots,
             None => return None,
         };
         self.zones().risk(asset)
@@ -169,22 +178,27 @@ impl Inventory {
         &self,
         resource: &str,
         id: &str,
-        mut access: Json,
+        access: Json,
         host_keys: &BTreeMap<FleetKey, String>,
     ) {
+        let mut access = match StoredAccess::try_from(access) {
+            Ok(access) => access,
+            Err(error) => {
+                tracing::warn!(%error, "could not save the resource in the local inventory, which the commands read");
+                return;
+            }
+        };
         let path = self.path(resource, id);
         let before: Option<Known> = read(&path);
-        let noted_key = |key: &str, transport: &Json| {
-            let noted = &before.as_ref()?.access["hosts"][key]["host"];
-            let (was, is) = (&noted["instance_id"], &transport["instance_id"]);
-            let is_replaced = !was.is_null() && !is.is_null() && was != is;
-            let is_same = noted["address"] == transport["address"] && !is_replaced;
-            noted["host_key"].as_str().filter(|_| is_same)
-        };
-        for (key, host) in access["hosts"].as_object_mut().into_iter().flatten() {
-            let shown = host_keys.get(key).map(String::as_str).or(noted_key(key, &host["host"]));
-            if let (Some(shown), true) = (shown, host["host"]["host_key"].is_null()) {
-                host["host"]["host_key"] = shown.into();
+        for (name, entry) in access.hosts.clone() {
+            // A key in the configuration takes precedence.
+            if entry.host.host_key.is_some() {
+                continue;
+            }
+            let presented_key = host_keys.get(name.as_str());
+            let saved_key = before.as_ref().and_then(|known| known.host_key(&name, &entry.host));
+            if let Some(key) = presented_key.or(saved_key) {
+                access.pin_host_key(&name, key);
             }
         }
         let (resource, provider) = (resource.to_owned(), self.provider.clone());
@@ -289,7 +303,7 @@ mod tests {
         let key_after = |id: &str, shown: &BTreeMap<FleetKey, String>| {
             let access = json!({"hosts": {"a": {"host": {"address": "h", "instance_id": id}}}});
             inventory.keep("ha_etcd_cluster", "1", access, shown);
-            inventory.all().unwrap()[0].access["hosts"]["a"]["host"]["host_key"].clone()
+            inventory.all().unwrap()[0].access.json()["hosts"]["a"]["host"]["host_key"].clone()
         };
         assert_eq!(key_after("old", &BTreeMap::from([("a".into(), PIN.to_owned())])), PIN);
         assert_eq!(key_after("old", &BTreeMap::new()), PIN);
@@ -314,7 +328,7 @@ mod tests {
         let [known] = all.as_slice() else { panic!("{all:?}") };
         assert_eq!((known.resource.as_str(), known.name()), ("ha_etcd_cluster", "prod"));
         assert_eq!(known.provider["ssh"]["user"], "ops");
-        let host: HostModel = configured(&known.access["hosts"]["a"]["host"]).unwrap();
+        let host: HostModel = configured(&known.access.json()["hosts"]["a"]["host"]).unwrap();
         assert_eq!((host.port, host.host_key), (Value::Known(2222), Value::Known(PIN.to_owned())));
         let path = home.path().join("objects/ha_etcd_cluster-1a.json");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);

@@ -19,6 +19,7 @@ pub(crate) mod recent_checks;
 pub(crate) mod reported_facts;
 mod saved_login;
 mod settings;
+pub(crate) mod stored_access;
 #[cfg(test)]
 #[allow(clippy::needless_pass_by_value, reason = "the rows of a table are values")]
 pub(crate) mod tests;

@@ -26,6 +26,7 @@ use tfplugin::wire::decode_state;
 
 use super::fake_engine::{SimulatedHosts, Terraform};
 use crate::drivers::etcd::fake::Machines;
+use crate::drivers::records::AnyRecord;
 use crate::engine::record::Record;
 use crate::lifecycle::host_resource::OnHosts;
 use crate::registry;
@@ -300,6 +301,25 @@ fn keeps_text_of_host_files() {
     });
 }
 
+/// Asserts that the type of a record reads it, and finds the attributes that every release has written.
+fn has_type(record: &Record) {
+    let applied = AnyRecord::of(record).unwrap_or_else(|| panic!("{record:?}"));
+    assert!(!applied.hosts().is_empty(), "{applied:?}");
+    assert!(applied.hosts().values().all(|it| it.serving_ip().is_some()), "{applied:?}");
+    let is_filled = match &applied {
+        AnyRecord::Etcd(it) => {
+            it.client_port.and(it.peer_port).and(it.quota_backend_bytes).is_some()
+        }
+        AnyRecord::ControlPlane(it) => {
+            it.endpoint.is_some() && it.version.is_some() && !it.etcd_members().is_empty()
+        }
+        AnyRecord::LoadBalancer(it) => it.port.is_some() && it.backends.is_some(),
+        AnyRecord::Backup(it) => it.cluster.id.is_some() && it.directory.is_some(),
+        AnyRecord::NodePool(it) => it.control_plane.endpoint.is_some(),
+    };
+    assert!(is_filled, "{applied:?}");
+}
+
 /// Parses and prints each file below `hosts` whose format is known. `unit_again` does that for a unit, given its name and text.
 fn keeps_text(hosts: &Path, unit_again: impl Fn(&str, &str) -> String) {
     let mut read = BTreeMap::<&str, usize>::new();
@@ -317,8 +337,9 @@ fn keeps_text(hosts: &Path, unit_again: impl Fn(&str, &str) -> String) {
             }
             ("records", "") => {
                 let record = text.strip_prefix("format 1\n").unwrap();
-                let again = Record::parse(1, record.as_bytes()).unwrap().print().unwrap();
-                ("record", format!("format 1\n{again}"))
+                let record = Record::parse(1, record.as_bytes()).unwrap();
+                has_type(&record);
+                ("record", format!("format 1\n{}", record.print().unwrap()))
             }
             ("records", "consumers") => {
                 let record = text.strip_prefix("format 1\n").unwrap();

@@ -1,15 +1,20 @@
 //! Brings a command's knowledge of a cluster up to date (ADR 0037). The local inventory only says which hosts to ask, and the records on
 //! those hosts say what the cluster consists of.
 //!
-//! `selection` chooses among the clusters of the inventory. `survey` asks their hosts, and follows the records to further hosts. `places`
-//! makes the hosts in a record reachable with the local logins, and `entry` turns the records of a resource into its new entry.
-//! `answer` reads the records of a single host.
+//! `selection` chooses the entries of one cluster in the inventory. `discovery` starts from them, and repeats two steps: it asks the
+//! hosts of each `candidate` resource for their records (`answers`), and adds the hosts and resources that those records mention.
+//! `login` decides how to log in to such a host. At the end, `members` chooses the current hosts of each resource, and `entry` builds
+//! its new entry.
 
-mod answer;
+mod answers;
+mod candidate;
+mod discovery;
 mod entry;
-mod places;
+mod login;
+mod members;
 pub(super) mod selection;
-mod survey;
+#[cfg(test)]
+mod tests;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,9 +25,10 @@ use planner::health::Unusable;
 use serde_json::Value as Json;
 use tfplugin::diagnostics::Diagnostics;
 
-use self::places::Place;
-use self::survey::Survey;
+use self::discovery::Discovery;
+use self::login::Login;
 use crate::drivers::local_file::remove_file;
+use crate::drivers::records::HostObject;
 use crate::provider::inventory::{Inventory, Known};
 use crate::provider::{Client, from_saved_settings};
 
@@ -35,11 +41,11 @@ pub(super) struct Knowledge {
     may_ask: bool,
 }
 
-/// The result of `connect`.
-pub(super) struct Learned {
+/// The result of a discovery.
+pub(super) struct Discovered {
     pub(super) entries: Vec<Known>,
     /// The hosts that have not answered, by their names.
-    pub(super) silent: BTreeMap<String, Unusable>,
+    pub(super) unreachable: BTreeMap<String, Unusable>,
 }
 
 impl Knowledge {
@@ -47,7 +53,7 @@ impl Knowledge {
         Ok(Self { inventory: Inventory::of_user()?, clients: RefCell::default(), may_ask: true })
     }
 
-    /// Rules out questions, for a command whose output the user may not see.
+    /// Disables questions about host keys, for a command whose output the user may not see.
     pub(super) fn without_questions(self) -> Self {
         Self { may_ask: false, ..self }
     }
@@ -73,7 +79,7 @@ impl Knowledge {
     /// Returns the current entries of the cluster with this name, or of the only one.
     pub(super) async fn cluster(&self, name: Option<&str>) -> io::Result<Vec<Known>> {
         let entries = self.update(selection::select(self.known()?, name)?).await;
-        selection::refuse_namesakes(&entries)?;
+        selection::refuse_duplicate_names(&entries)?;
         Ok(entries)
     }
 
@@ -96,36 +102,44 @@ impl Knowledge {
         entries
     }
 
-    /// Asks the hosts of one cluster what it consists of now, and saves the answer. A resource of which no host has a record stays as
-    /// it was known.
-    pub(super) async fn update(&self, before: Vec<Known>) -> Vec<Known> {
-        let entries = Box::pin(Survey::of_entries(self, &before).finish()).await.entries;
-        for old in &before {
-            if entries.iter().all(|new| (&new.resource, &new.id) != (&old.resource, &old.id)) {
-                self.forget(old);
+    /// Asks the hosts of one cluster what it consists of now, and updates the inventory. A resource of which no record is found keeps
+    /// its entry, unless it is seen to be gone.
+    pub(super) async fn update(&self, saved: Vec<Known>) -> Vec<Known> {
+        let current = Box::pin(Discovery::from_entries(self, &saved).run()).await.entries;
+        for entry in &saved {
+            let still_exists =
+                current.iter().any(|it| it.resource == entry.resource && it.id == entry.id);
+            if !still_exists {
+                self.forget(entry);
             }
         }
-        for new in entries.iter().filter(|new| !before.contains(new)) {
-            // The next command asks the hosts again anyway.
-            let _ = self.inventory.save(new);
+        for entry in &current {
+            if !saved.contains(entry) {
+                // A failed write is harmless, because the next command asks the hosts again.
+                let _ = self.inventory.save(entry);
+            }
         }
-        entries
+        current
     }
 
     /// Finds the clusters that `hosts` belong to, and saves them in the inventory with the login settings in `provider`.
-    pub(super) async fn connect(&self, provider: &Json, hosts: &[Json]) -> io::Result<Learned> {
-        let places = hosts.iter().map(|host| Place::new(provider, host.clone())).collect();
-        let learned = Box::pin(Survey::of_hosts(self, places).finish()).await;
-        for entry in &learned.entries {
+    pub(super) async fn connect(
+        &self,
+        provider: &Json,
+        hosts: Vec<HostObject>,
+    ) -> io::Result<Discovered> {
+        let logins = hosts.into_iter().map(|host| Login::new(provider, host)).collect();
+        let discovered = Box::pin(Discovery::from_command_line(self, logins).run()).await;
+        for entry in &discovered.entries {
             self.inventory.save(entry)?;
         }
-        Ok(learned)
+        Ok(discovered)
     }
 
     /// Removes an entry, with the certificate that is cached for it.
     pub(super) fn forget(&self, known: &Known) {
         self.inventory.forget(&known.resource, &known.id);
-        // A certificate that stays expires within a day.
+        // If the removal fails, the certificate expires within a day.
         let cache = self.inventory.credentials_path(known);
         let _ = remove_file(&cache.with_extension("lock"));
         let _ = remove_file(&cache);

@@ -1,11 +1,12 @@
 //! The choice of the inventory entries that make up one cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use planner::name::List;
 use planner::operation::Role;
 
+use crate::drivers::records::HostObject;
 use crate::provider::inventory::Known;
 
 /// Groups the entries by cluster. A cluster includes everything that shares a machine with it, because stopping that machine affects
@@ -29,38 +30,48 @@ pub(in crate::commands) fn select(all: Vec<Known>, name: Option<&str>) -> io::Re
     let names: BTreeSet<String> = all.iter().map(|known| cluster_name(known).to_owned()).collect();
     let listed = List(&Vec::from_iter(&names)).to_string();
     let mut clusters = clusters(all);
-    let has_layer = |cluster: &Vec<Known>| cluster.iter().any(|known| known.role().is_some());
-    match name {
-        Some(name) => clusters.retain(|it| it.iter().any(|known| cluster_name(known) == name)),
-        None if clusters.iter().any(has_layer) => clusters.retain(has_layer),
-        None => {}
+    if let Some(name) = name {
+        clusters.retain(|cluster| cluster.iter().any(|known| cluster_name(known) == name));
+    } else if clusters.iter().any(|cluster| has_layer(cluster)) {
+        // A backup or a node pool whose cluster is unknown does not make the choice ambiguous.
+        clusters.retain(|cluster| has_layer(cluster));
     }
-    match (clusters.pop(), clusters.is_empty()) {
-        (Some(cluster), true) => Ok(cluster),
-        (Some(_), false) => Err(io::Error::other(format!(
+    if 1 < clusters.len() {
+        return Err(io::Error::other(format!(
             "This machine knows several clusters: {listed}. Name one with --cluster."
-        ))),
-        (None, _) => Err(io::Error::other(format!(
-            "This machine knows no such cluster. Known clusters: {listed}. `terraform-provider-ha connect HOST` adds one."
-        ))),
+        )));
     }
+    clusters.pop().ok_or_else(|| {
+        io::Error::other(format!(
+            "This machine knows no such cluster. Known clusters: {listed}. `terraform-provider-ha connect HOST` adds one."
+        ))
+    })
+}
+
+/// Returns true if the entries include etcd, a control plane or a load balancer.
+fn has_layer(entries: &[Known]) -> bool {
+    entries.iter().any(|known| known.role().is_some())
 }
 
 /// Fails if two layers of one kind have the same name, so that a command cannot tell which is meant.
-pub(super) fn refuse_namesakes(entries: &[Known]) -> io::Result<()> {
-    for (position, one) in entries.iter().enumerate().filter(|(_, known)| known.role().is_some()) {
-        let is_namesake = |other: &&Known| (other.role(), other.name()) == (one.role(), one.name());
-        if let Some(other) = entries[..position].iter().find(is_namesake) {
-            let [here, there] = [other, one].map(|known| {
-                List(&known.hosts().map(|(_, address)| address).collect::<Vec<_>>()).to_string()
-            });
-            let (resource, name) = (&one.resource, one.name());
+pub(super) fn refuse_duplicate_names(entries: &[Known]) -> io::Result<()> {
+    let mut by_name = BTreeMap::new();
+    for entry in entries {
+        let Some(role) = entry.role() else { continue };
+        let (resource, name) = (&entry.resource, entry.name());
+        if let Some(earlier) = by_name.insert((role, name), entry) {
+            let (here, there) = (addresses(earlier), addresses(entry));
             return Err(io::Error::other(format!(
                 "This machine knows two resources {resource} with the name {name:?}: one on {here}, and one on {there}. Run `terraform-provider-ha forget {name}`, and then `connect` to the cluster that you mean. To work with both, give each its own HA_LOG_DIRECTORY."
             )));
         }
     }
     Ok(())
+}
+
+fn addresses(entry: &Known) -> String {
+    let addresses: Vec<_> = entry.hosts().map(|(_, address)| address).collect();
+    List(&addresses).to_string()
 }
 
 /// Names a cluster by its control planes with their endpoints, or else by its other layers.
@@ -83,15 +94,19 @@ pub(in crate::commands) fn cluster_name(known: &Known) -> &str {
 /// Returns true if two resources have the same cluster name or share a machine. Private addresses repeat behind different bastions, so
 /// only those with the same connection settings count.
 fn are_related(one: &Known, other: &Known) -> bool {
-    let machines = |known: &Known| -> BTreeSet<String> {
-        let hosts = known.access["hosts"].as_object().into_iter().flatten();
-        let identity = |host: &serde_json::Value| {
-            ["address", "port", "connection", "root"].map(|key| host[key].to_string()).join(" ")
-        };
-        hosts.map(|(_, entry)| identity(&entry["host"])).collect()
-    };
-    cluster_name(one) == cluster_name(other)
-        || one.provider == other.provider && !machines(one).is_disjoint(&machines(other))
+    if cluster_name(one) == cluster_name(other) {
+        return true;
+    }
+    if one.provider != other.provider {
+        return false;
+    }
+    let machines: BTreeSet<_> = one.access.hosts.values().map(|it| machine(&it.host)).collect();
+    other.access.hosts.values().any(|it| machines.contains(&machine(&it.host)))
+}
+
+/// Returns the attributes that identify a machine among the hosts of one provider block.
+fn machine(host: &HostObject) -> impl Ord + '_ {
+    (&host.address, host.port, &host.connection, &host.root)
 }
 
 #[cfg(test)]
@@ -102,12 +117,13 @@ mod tests {
 
     fn known(resource: &str, name: &str, cluster: Option<&str>, address: &str) -> Known {
         let access = json!({ "name": name, "cluster": cluster, "hosts": { "a": { "host": { "address": address } } } });
+        let access = access.try_into().unwrap();
         Known { resource: resource.to_owned(), provider: json!({}), access, ..Known::default() }
     }
 
     fn names(all: &[Known], name: Option<&str>) -> Result<Vec<String>, String> {
         let entries = select(all.to_vec(), name).map_err(|error| error.to_string())?;
-        refuse_namesakes(&entries).map_err(|error| error.to_string())?;
+        refuse_duplicate_names(&entries).map_err(|error| error.to_string())?;
         Ok(entries.iter().map(|known| known.name().to_owned()).collect())
     }
 

@@ -170,7 +170,9 @@ mod tests {
             |key: &&str| ((*key).to_owned(), json!({"host": {"address": format!("{key}.test")}}));
         let hosts: serde_json::Map<_, _> = hosts.iter().map(host).collect();
         let access =
-            json!({"name": name, "cluster": "prod", "endpoint": "api.test:6443", "hosts": hosts});
+            json!({"name": name, "cluster": "prod", "endpoint": "api.test:6443", "hosts": hosts})
+                .try_into()
+                .unwrap();
         Known { resource: resource.to_owned(), provider: json!({}), access, ..Known::default() }
     }
 

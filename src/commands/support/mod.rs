@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn separates_pools_of_two_clusters() {
         let directory = |resource: &str, name: &str, cluster: &str| {
-            let access = json!({"name": name, "cluster": cluster});
+            let access = json!({"name": name, "cluster": cluster}).try_into().unwrap();
             directory_of(&Known {
                 resource: resource.to_owned(),
                 provider: json!({}),
@@ -112,7 +112,7 @@ mod tests {
         let known = Known {
             resource: "ha_etcd_cluster".to_owned(),
             provider: json!({}),
-            access: json!({"name": "prod"}),
+            access: json!({"name": "prod"}).try_into().unwrap(),
             ..Known::default()
         };
         let files = collect(

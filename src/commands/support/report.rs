@@ -97,7 +97,7 @@ async fn status(known: &Known, layer: &Layer, fleet: &Fleet) -> String {
                 format!("{:#?}", control_plane::status(fleet, access, by).await)
             }
             Layer::LoadBalancer(name) => {
-                let id = known.access["id"].as_str().unwrap_or_default();
+                let id = known.access.id.as_deref().unwrap_or_default();
                 format!("{:#?}", load_balancer::status(fleet, name, id, TIMEOUT).await)
             }
             Layer::Backup(_) | Layer::NodePool(_) => String::new(),
@@ -157,7 +157,9 @@ mod tests {
             access: json!({
                 "id": "1", "name": "api",
                 "hosts": {"a": {"host": {"address": "10.0.0.1"}, "address": "10.0.0.1"}},
-            }),
+            })
+            .try_into()
+            .unwrap(),
             ..Known::default()
         };
         let (host, unit) = (
@@ -186,7 +188,7 @@ mod tests {
             provider: json!({}),
             access: json!({
                 "name": "web", "cluster": "prod", "hosts": {"w1": {"host": {"address": "10.0.0.1"}}},
-            }),
+            }).try_into().unwrap(),
             ..Known::default()
         };
         let (host, unit) = (FakeHost::new("machine-w1"), "containerd.service");
@@ -224,7 +226,9 @@ mod tests {
             access: json!({
                 "id": "1", "name": "api",
                 "hosts": {"a": host("10.0.0.1"), "b": host("10.0.0.2")},
-            }),
+            })
+            .try_into()
+            .unwrap(),
             ..Known::default()
         };
         let (a, b) = (FakeHost::new("machine-a"), FakeHost::new("machine-b"));

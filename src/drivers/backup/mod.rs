@@ -25,13 +25,14 @@ pub use self::observe::listing::{Stored, stored, stored_by, stored_in};
 pub(crate) use self::observe::listing::{message, store_on};
 pub use self::perform::upgrade::backups_of;
 pub(super) use self::perform::upgrade::take_before_upgrade;
+use crate::drivers::records::{BackupRecord, RecordType as _};
 use crate::drivers::trial::Tried;
 use crate::drivers::{seen, split_answers};
 use crate::engine::record::Claim;
 use crate::engine::{Fleet, FleetKey, World};
 
 /// Kind of this resource in host records.
-pub const KIND: &str = "etcd_backup";
+pub const KIND: &str = BackupRecord::KIND;
 
 /// State of one run of the engine for a backup.
 #[derive(Debug)]

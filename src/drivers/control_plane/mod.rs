@@ -63,11 +63,12 @@ pub use self::perform::migration::{KUBEADM_BUNDLE, seal_kubeadm_keys};
 pub use self::perform::upgrade::{Usage, usage};
 pub use self::postponed::PostponedWork;
 pub use self::run_config::{RunConfig, profiles};
+use crate::drivers::records::{ControlPlaneRecord, RecordType as _};
 use crate::drivers::{seen, split_answers};
 use crate::engine::{Fleet, FleetKey, Run, World, most_severe};
 
 /// The resource kind in the records on the hosts.
-pub const KIND: &str = "control_plane";
+pub const KIND: &str = ControlPlaneRecord::KIND;
 
 /// The hosts, configuration and observations of one run.
 #[derive(Debug)]

@@ -21,7 +21,6 @@ use planner::health::clocks::{self, Offset};
 use planner::health::{Advisory, Expiring, Expiry, Health, Unusable};
 use planner::name::Name;
 use planner::pki::Certificate;
-use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 
@@ -29,7 +28,7 @@ pub(super) use self::network::{Links, reach, reach_api};
 pub use self::repair::Repairs;
 pub(super) use self::services::{Checked, Services, retry_until, service};
 use super::ownership::called;
-use crate::engine::record::{Record, view};
+use super::records::{RecordType, read_record};
 use crate::engine::{Fleet, FleetKey, unusable};
 
 /// The reason for a host that has accepted the login, but has not finished its check in time.
@@ -43,22 +42,28 @@ struct HostCheck<T> {
     is_slow: bool,
 }
 
-/// Runs `check` on all current hosts of a resource at once, each with the configuration from its record.
-///
-/// Returns the results of the hosts that were checked, and a [`Health`] that lists all hosts and no problem yet.
-pub(super) async fn check_hosts<Applied, T, F, A>(
+/// The outcome of the checks of all hosts of a resource.
+pub(super) struct HostChecks<T> {
+    /// The results of the hosts that were checked.
+    pub(super) results: BTreeMap<Name, T>,
+    /// A report that lists all hosts, and no problem yet.
+    pub(super) health: Health,
+}
+
+/// Runs `check` on all current hosts of the resource `name` at once, each with the configuration from its own record.
+pub(super) async fn check_hosts<R, T, F, A>(
     fleet: &Fleet,
-    (kind, name): (&str, &str),
+    name: &str,
     by: Instant,
     check: F,
-) -> (BTreeMap<Name, T>, Health)
+) -> HostChecks<T>
 where
-    Applied: DeserializeOwned + Send,
+    R: RecordType + Send,
     T: Send,
-    F: Fn(Name, Host, Applied) -> A + Sync,
+    F: Fn(Name, Host, R) -> A + Sync,
     A: Future<Output = Result<T, HostError>> + Send,
 {
-    let (record, check) = (&called(kind, name), &check);
+    let (record_name, check) = (&called(R::KIND, name), &check);
     let check_host = async |name: Name| {
         let only = BTreeSet::from([FleetKey::current(&name)]);
         let has_answered = AtomicBool::new(false);
@@ -66,11 +71,13 @@ where
             has_answered.store(true, Ordering::Relaxed);
             let request =
                 FactsRequest { disks: vec![AGENT_STATE.into()], ..FactsRequest::default() };
-            let (applied, facts) = tokio::try_join!(applied(&host, record), host.facts(request))?;
-            match applied {
-                Some(applied) => Ok(Ok((check(name.clone(), host, applied).await?, facts))),
-                None => Ok(Err(format!("the host has no readable record {record}").into())),
-            }
+            let (record, facts) =
+                tokio::try_join!(read_record(&host, record_name), host.facts(request))?;
+            let applied = record.as_ref().and_then(R::of);
+            let Some(applied) = applied else {
+                return Ok(Err(format!("the host has no readable record {record_name}").into()));
+            };
+            Ok(Ok((check(name.clone(), host, applied).await?, facts)))
         });
         // Each host has its own limit, which covers the connection too.
         let answer = timeout_at(by, checked).await.ok().and_then(|it| it.into_values().next());
@@ -83,8 +90,8 @@ where
         HostCheck { name, result, is_slow }
     };
     let names: Vec<Name> = fleet.keys().filter_map(FleetKey::as_current).cloned().collect();
-    let (mut results, mut clocks, mut health) =
-        (BTreeMap::new(), BTreeMap::new(), Health::default());
+    let mut results = BTreeMap::new();
+    let (mut clocks, mut health) = (BTreeMap::new(), Health::default());
     for HostCheck { name, result, is_slow } in join_all(names.into_iter().map(check_host)).await {
         let checked = result.map(|(result, facts)| {
             results.insert(name.clone(), result);
@@ -102,7 +109,7 @@ where
         health.hosts.insert(name.to_string(), checked);
     }
     health.advisories.extend(clocks::advisories(&clocks));
-    (results, health)
+    HostChecks { results, health }
 }
 
 /// Returns advice if nothing can be written to this disk of a host.
@@ -127,12 +134,6 @@ pub(super) fn locate(health: &mut Health, servers: &BTreeMap<FleetKey, SocketAdd
         health.topology.addresses.insert(key.to_string(), address.ip());
         health.topology.port = address.port();
     }
-}
-
-async fn applied<T: DeserializeOwned>(host: &Host, record: &str) -> Result<Option<T>, HostError> {
-    let records = host.records(&[record]).await?;
-    let record = records.first().and_then(|it| Record::parse(it.format, &it.content).ok());
-    Ok(record.and_then(|it| view(&it.applied)))
 }
 
 /// Marks all hosts as unchecked, for a check that could inspect the processes but had no client certificate to query the servers.

@@ -39,11 +39,12 @@ pub(super) use self::perform::preinstall;
 use self::perform::{peers, start};
 pub use self::run_config::RunConfig;
 use crate::drivers::identity::random_bytes;
+use crate::drivers::records::{LoadBalancerRecord, RecordType as _};
 use crate::drivers::{seen, split_answers};
 use crate::engine::{Fleet, FleetKey, World, current_hosts, poll};
 
 /// The kind of this resource in host records.
-pub const KIND: &str = "load_balancer";
+pub const KIND: &str = LoadBalancerRecord::KIND;
 
 /// The time after which an unresponsive process counts as hung.
 const STUCK_AFTER: Duration = Duration::from_secs(15);

@@ -40,11 +40,12 @@ use self::progress::Start;
 use super::control_plane::Session;
 use super::programs::Programs;
 use super::{OwnedResource, seen, split_answers};
+use crate::drivers::records::{NodePoolRecord, RecordType as _};
 use crate::drivers::services::RUNTIME;
 use crate::engine::{Fleet, FleetKey, Run, World, by_spelling};
 
 /// Kind of this resource in host records.
-pub const KIND: &str = "node_pool";
+pub const KIND: &str = NodePoolRecord::KIND;
 pub(super) const KUBELET: &str = "kubelet.service";
 pub(super) const UNITS: [&str; 3] = [RUNTIME, KUBELET, planner::node_pool::api_proxy::UNIT];
 

@@ -2,16 +2,14 @@
 //! has failed halfway.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use planner::name::ClusterName;
 use planner::operation::Role;
-use serde::Deserialize;
 
 use super::cluster::{Cluster, Part};
-use crate::drivers::record_order::{resource_records, restore_generation};
-use crate::drivers::{control_plane, etcd, load_balancer, seen};
-use crate::engine::record::view;
+use crate::drivers::records::{AnyRecord, resource_records, role_of};
+use crate::drivers::seen;
 use crate::engine::{FleetKey, by_spelling};
 
 /// The facts from the records that are not part of a [`Cluster`].
@@ -23,32 +21,17 @@ pub struct Discovered {
     pub servers: BTreeMap<String, Vec<SocketAddr>>,
 }
 
-/// The attributes that etcd clusters, control planes and load balancers have in their records.
-#[derive(Deserialize)]
-struct Applied {
-    #[serde(alias = "members")]
-    nodes: BTreeMap<String, Entry>,
-    #[serde(alias = "client_port")]
-    port: Option<u16>,
-}
-
-#[derive(Deserialize)]
-struct Entry {
-    host: Connection,
-    address: Option<IpAddr>,
-}
-
-#[derive(Deserialize)]
-struct Connection {
-    address: String,
-}
-
 /// Adds the layers that the machines in `addresses` have recorded. The map has the configured SSH address of each machine, by its key.
+///
+/// A machine that answers belongs to the layers of which it has a record. An unreachable machine belongs to each layer in which any
+/// record lists it. The current record alone would not do, because it lacks the hosts that a failed apply has added.
 pub async fn discover(cluster: &mut Cluster, addresses: &BTreeMap<String, String>) -> Discovered {
     let keys = addresses.keys().map(FleetKey::from).collect();
-    let records = by_spelling(seen(
-        cluster.readers.observe_some(&keys, async |_, host| host.records(&[]).await).await,
-    ));
+    let answers = cluster.readers.observe_some(&keys, async |_, host| host.records(&[]).await);
+    let records = by_spelling(seen(answers.await));
+    let mut unreachable = addresses.clone();
+    unreachable.retain(|key, _| !records.contains_key(key));
+
     let mut found = Discovered::default();
     let mut layers: BTreeMap<(Role, ClusterName), BTreeSet<String>> = BTreeMap::new();
     for (key, stored) in &records {
@@ -58,24 +41,18 @@ pub async fn discover(cluster: &mut Cluster, addresses: &BTreeMap<String, String
             };
             let hosts = layers.entry((role, name)).or_default();
             hosts.insert(key.clone());
-            let Some(applied) = view::<Applied>(&record.applied) else { continue };
-            if role == Role::Etcd {
-                let generation = restore_generation(&record).unwrap_or(0);
-                found.restore_generation = found.restore_generation.max(Some(generation));
+            let Some(applied) = AnyRecord::of(&record) else { continue };
+            if let AnyRecord::Etcd(etcd) = &applied {
+                let generation = Some(etcd.restore_generation());
+                found.restore_generation = found.restore_generation.max(generation);
             }
-            // A machine that answers speaks for itself.
-            for (silent, address) in
-                addresses.iter().filter(|(other, _)| !records.contains_key(*other))
-            {
-                for entry in applied.nodes.values().filter(|entry| entry.host.address == *address) {
-                    hosts.insert(silent.clone());
-                    let server = entry
-                        .address
-                        .or(address.parse().ok())
-                        .zip(applied.port)
-                        .map(SocketAddr::from);
-                    let servers = found.servers.entry(silent.clone()).or_default();
-                    servers.extend(server.filter(|server| !servers.contains(server)));
+            for (machine, server) in listed_machines(&applied, &unreachable) {
+                hosts.insert(machine.clone());
+                let servers = found.servers.entry(machine).or_default();
+                if let Some(server) = server
+                    && !servers.contains(&server)
+                {
+                    servers.push(server);
                 }
             }
         }
@@ -88,12 +65,19 @@ pub async fn discover(cluster: &mut Cluster, addresses: &BTreeMap<String, String
     found
 }
 
-/// Returns the kind of layer that a record of this kind describes.
-pub fn role_of(kind: &str) -> Option<Role> {
-    match kind {
-        etcd::KIND => Some(Role::Etcd),
-        control_plane::KIND => Some(Role::ControlPlane),
-        load_balancer::KIND => Some(Role::LoadBalancer),
-        _ => None,
+/// Returns the keys of the machines in `addresses` that a record lists, each with the address at which the machine serves.
+fn listed_machines(
+    record: &AnyRecord,
+    addresses: &BTreeMap<String, String>,
+) -> Vec<(String, Option<SocketAddr>)> {
+    let mut listed = Vec::new();
+    for (key, address) in addresses {
+        for entry in record.hosts().values() {
+            if entry.host.address.as_ref() == Some(address) {
+                let server = entry.serving_ip().zip(record.client_port());
+                listed.push((key.clone(), server.map(SocketAddr::from)));
+            }
+        }
     }
+    listed
 }

@@ -28,7 +28,7 @@ use planner::operation::mark::Purpose;
 use planner::operation::rolling::Work;
 
 pub use self::cluster::Cluster;
-pub use self::discovery::{Discovered, discover, role_of};
+pub use self::discovery::{Discovered, discover};
 pub use self::leftovers::{Leftover, clear, leftovers};
 use self::locks::Locks;
 pub use self::snapshot::{Snapshot, SnapshotRequest};

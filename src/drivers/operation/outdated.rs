@@ -3,8 +3,7 @@
 use planner::operation::Role;
 use planner::operation::suspension::Lag;
 
-use crate::drivers::etcd;
-use crate::drivers::record_order::{differs, newest, restore_generation};
+use crate::drivers::records::{AnyRecord, EtcdRecord, RecordType as _, differs, newest};
 use crate::engine::record::Record;
 
 /// The attributes of etcd that do not become settings of a member that has data.
@@ -18,14 +17,22 @@ pub(super) fn lag(own: &Record, role: Option<Role>, others: &[Record]) -> Option
         [own].into_iter().chain(others.iter().filter(is_same_resource)).collect();
     let newest = newest(&all)?;
 
-    let etcd_id = own.applied.get("etcd").and_then(|it| it["id"].as_str()).unwrap_or(&own.id);
-    let of_etcd = others.iter().filter(|other| other.kind == etcd::KIND && other.id == etcd_id);
-    let restored = of_etcd.filter_map(restore_generation).max().unwrap_or(0);
-    if restore_generation(own).unwrap_or(0) < restored {
+    if has_missed_restore(own, others) {
         return Some(Lag::Restore);
     }
     let ignored: &[&str] = if role == Some(Role::Etcd) { &MEMBERSHIP } else { &[] };
     differs(own, newest, ignored).then_some(Lag::Settings)
+}
+
+/// Returns true if etcd was restored after the record of this member or control plane node was written.
+fn has_missed_restore(own: &Record, others: &[Record]) -> bool {
+    let (etcd_id, own_generation) = match AnyRecord::of(own) {
+        Some(AnyRecord::Etcd(etcd)) => (Some(own.id.clone()), etcd.restore_generation()),
+        Some(AnyRecord::ControlPlane(it)) => (it.etcd.id, it.etcd.generation.unwrap_or(0)),
+        _ => return false,
+    };
+    let of_cluster = others.iter().filter(|other| Some(&other.id) == etcd_id.as_ref());
+    of_cluster.filter_map(EtcdRecord::of).any(|etcd| own_generation < etcd.restore_generation())
 }
 
 #[cfg(test)]
@@ -33,14 +40,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::drivers::record_order::tests::record;
+    use crate::drivers::records::testing::record;
 
     #[test]
     fn finds_missed_settings_and_restores() {
-        let member = |revision, applied| record(etcd::KIND, revision, &applied);
-        let own = member(1, json!({"quota": 1, "members": "abc"}));
+        let member = |revision, applied| record(EtcdRecord::KIND, revision, &applied);
+        let own = member(1, json!({"quota": 1, "members": {"c": {}}}));
         let after = |other: Record| lag(&own, Some(Role::Etcd), &[other]);
-        assert_eq!(after(member(2, json!({"quota": 1, "members": "abd"}))), None);
+        assert_eq!(after(member(2, json!({"quota": 1, "members": {"d": {}}}))), None);
         assert_eq!(after(member(2, json!({"quota": 2}))), Some(Lag::Settings));
         assert_eq!(after(member(1, json!({"quota": 2}))), Some(Lag::Settings));
         assert_eq!(after(member(0, json!({"quota": 2}))), None);

@@ -11,8 +11,8 @@ use planner::operation::{LayerName, Role};
 
 use super::outdated::lag;
 use super::view::View;
-use super::{Cluster, role_of, units};
-use crate::drivers::record_order::resource_records;
+use super::{Cluster, units};
+use crate::drivers::records::{resource_records, role_of};
 use crate::drivers::{backup, marks, node_pool};
 use crate::engine::record::Record;
 

@@ -24,7 +24,7 @@ use super::seen_host::SeenHost;
 use super::view::View;
 use super::{Cluster, units, unobserved};
 use crate::drivers::marks::{self, About};
-use crate::drivers::record_order::resource_records;
+use crate::drivers::records::resource_records;
 use crate::drivers::seen;
 use crate::engine::record::Record;
 use crate::engine::{Fleet, FleetKey, Run, World, by_spelling, most_severe};

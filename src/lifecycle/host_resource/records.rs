@@ -7,7 +7,8 @@ use tfplugin::api::Object;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 
 use super::{HostResource, OnHosts};
-use crate::drivers::{holders, record_name, seen};
+use crate::drivers::records::{ResourceRecords, differs, is_short, read_record};
+use crate::drivers::{record_name, seen};
 use crate::engine::record::Record;
 use crate::engine::{Answers, Fleet, FleetKey};
 use crate::lifecycle::fleet::fleet;
@@ -33,15 +34,11 @@ impl Records {
 
     /// Reads the record from each host. An answer is `None` if the host has no readable one.
     pub(super) async fn read(&self) -> Answers<Option<Record>> {
-        let answers = self.fleet.observe(async |_, host| {
-            let stored = host.records(&[&self.name]).await?;
-            Ok(stored.first().and_then(|it| Record::parse(it.format, &it.content).ok()))
-        });
-        answers.await
+        self.fleet.observe(async |_, host| read_record(&host, &self.name).await).await
     }
 }
 
-/// Warns if other hosts have recorded another configuration than the `imported` one.
+/// Warns if the `imported` record is not the current one.
 pub(super) async fn compare_with_others<R: HostResource>(
     client: &Client,
     object: &Object<OnHosts<R>>,
@@ -49,17 +46,30 @@ pub(super) async fn compare_with_others<R: HostResource>(
 ) -> Diagnostics {
     // The refresh that follows an import reports unusable settings.
     let Ok(records) = Records::of(client, object) else { return Diagnostics::new() };
-    let mut others: BTreeMap<_, _> = seen(records.read().await);
-    others.retain(|_, record| {
-        record.as_ref().is_some_and(|record| {
-            let is_short = holders(&record.applied).is_some();
-            record.complete && !is_short && record.applied != imported.applied
-        })
-    });
-    if others.is_empty() {
+    let answers = seen(records.read().await);
+    let contradicting = contradicting_hosts(imported, &answers);
+    if contradicting.is_empty() {
         return Diagnostics::new();
     }
-    other_records_warning(&others.keys().collect::<Vec<_>>()).into()
+    other_records_warning(&contradicting).into()
+}
+
+/// Lists the hosts that have recorded another configuration, unless the `imported` record is the current one.
+fn contradicting_hosts<'a>(
+    imported: &Record,
+    answers: &'a BTreeMap<FleetKey, Option<Record>>,
+) -> Vec<&'a FleetKey> {
+    let contradicts = |record: &Record| differs(record, imported, &[]);
+    let mut found: Vec<_> =
+        answers.iter().filter_map(|(key, record)| Some((key, record.as_ref()?))).collect();
+    found.retain(|(_, record)| record.complete && !is_short(record));
+    // The contradicting records come last, so that they win a tie.
+    found.sort_by_key(|(_, record)| contradicts(record));
+    let current = ResourceRecords::new(found.iter().copied()).current();
+    if !current.is_some_and(contradicts) {
+        return Vec::new();
+    }
+    found.into_iter().filter(|(_, record)| contradicts(record)).map(|(key, _)| key).collect()
 }
 
 pub(crate) fn other_records_warning(hosts: &[&FleetKey]) -> Diagnostic {
@@ -70,4 +80,28 @@ pub(crate) fn other_records_warning(hosts: &[&FleetKey]) -> Diagnostic {
     Diagnostic::warning("The imported record may be outdated", detail).hint(
         "If the host of the import was removed from the cluster, or was down during the last apply, undo the import with `terraform state rm`, and import through another host.",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::drivers::records::testing::record;
+
+    #[test]
+    fn warns_unless_imported_record_is_current() {
+        // Each host has a revision and a port. The import is from `a`.
+        let warned_of = |hosts: &[(&str, u64, u16)]| -> Vec<String> {
+            let answer = |&(name, revision, port): &(&str, u64, u16)| {
+                (name.into(), Some(record("load_balancer", revision, &json!({"port": port}))))
+            };
+            let answers: BTreeMap<FleetKey, _> = hosts.iter().map(answer).collect();
+            let imported = answers["a"].as_ref().unwrap();
+            contradicting_hosts(imported, &answers).iter().map(ToString::to_string).collect()
+        };
+        assert_eq!(warned_of(&[("a", 1, 6), ("b", 2, 7), ("c", 2, 7)]), ["b", "c"]);
+        assert_eq!(warned_of(&[("a", 2, 7), ("b", 1, 6), ("c", 1, 6)]), [""; 0]);
+        assert_eq!(warned_of(&[("a", 0, 7), ("b", 0, 6)]), ["b"]);
+    }
 }

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use planner::name::List;
-use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use tfplugin::api::{Context, Deleted, Object};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
@@ -14,9 +13,10 @@ use super::destroy::destroy;
 use super::records::Records;
 use super::refresh::display_name;
 use super::{HostResource, OnHosts};
+use crate::drivers::records::AnyRecord;
 use crate::drivers::{OwnedResource, split_answers};
 use crate::engine::Fleet;
-use crate::engine::record::{Record, view};
+use crate::engine::record::Record;
 use crate::provider::Client;
 use crate::provider::host_key_pins::{HostKeyPins, Locations};
 use crate::provider::inventory::UnfinishedCreate;
@@ -48,18 +48,13 @@ pub(crate) enum Parent {
 impl Parent {
     /// Returns the resource on which the owner of a record depends.
     pub(crate) fn of(record: &Record) -> Option<Self> {
-        #[derive(Deserialize)]
-        struct Links {
-            #[serde(alias = "etcd", alias = "control_plane")]
-            cluster: Option<Access>,
-            backends: Option<BTreeMap<String, String>>,
+        match AnyRecord::of(record)? {
+            AnyRecord::Etcd(_) => None,
+            AnyRecord::ControlPlane(control_plane) => control_plane.etcd.id.map(Self::Id),
+            AnyRecord::Backup(backup) => backup.cluster.id.map(Self::Id),
+            AnyRecord::NodePool(pool) => pool.control_plane.id.map(Self::Id),
+            AnyRecord::LoadBalancer(balancer) => balancer.backends.map(Self::ApiServers),
         }
-        #[derive(Deserialize)]
-        struct Access {
-            id: String,
-        }
-        let links: Links = view(&record.applied)?;
-        links.cluster.map(|access| Self::Id(access.id)).or(links.backends.map(Self::ApiServers))
     }
 }
 

@@ -32,9 +32,9 @@ use super::{
     OnHosts, drift_of_files, keeps_object, keeps_text, private, terraform_with,
 };
 use crate::attributes::etcd_access;
-use crate::drivers::holders;
 use crate::drivers::node_pool::{DrainPolicy, Pool};
 use crate::drivers::operation::maintenance::{self, Maintenance};
+use crate::drivers::records::{NodePoolRecord, RecordType as _};
 use crate::engine::record::Record;
 use crate::engine::{ApprovedChanges, Fleet, Run, World as _};
 use crate::lifecycle::host_resource::{Converges as _, Describes as _};
@@ -184,7 +184,7 @@ fn keeps_inventory_and_unfinished_creates() {
 fn keeps_short_record_of_pool() {
     let text = FOURTH.text("short-record");
     let record = Record::parse(1, text.as_bytes()).unwrap();
-    assert_eq!(holders(&record.applied).unwrap().len(), 5);
+    assert_eq!(NodePoolRecord::of(&record).unwrap().nodes_listed_on.unwrap().len(), 5);
     assert_eq!(record.print().unwrap(), text);
 }
 

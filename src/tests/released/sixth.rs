@@ -22,6 +22,7 @@ fn keeps_revision_of_record() {
     let text = without_format("hosts/a/var/lib/ha-agent/records/control_plane-prod");
     let record = Record::parse(1, text.as_bytes()).unwrap();
     assert_eq!(record.revision, 2);
+    super::has_type(&record);
     assert_eq!(record.print().unwrap(), text);
 }
 

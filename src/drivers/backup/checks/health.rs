@@ -7,13 +7,12 @@ use host::messages::FactsRequest;
 use host::{Host, HostError};
 use planner::health::{Advisory, Fault, Health, Problem};
 use planner::name::Name;
-use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
-use crate::drivers::backup::KIND;
 use crate::drivers::backup::layout::{settings_path, unit};
 use crate::drivers::backup::observe::directory_fault;
-use crate::drivers::health::{Services, check_hosts, reach};
+use crate::drivers::health::{HostChecks, Services, check_hosts, reach};
+use crate::drivers::records::BackupRecord;
 use crate::engine::Fleet;
 
 /// The results of one host.
@@ -27,8 +26,8 @@ struct Destination {
 
 /// Checks the service on each host, its snapshot directory, and its connection to the object store.
 pub(crate) async fn check(fleet: &Fleet, title: &str, by: Instant) -> Health {
-    let (hosts, mut health) =
-        check_hosts(fleet, (KIND, title), by, async |key, host, IgnoredAny| {
+    let HostChecks { results: hosts, mut health, .. } =
+        check_hosts(fleet, title, by, async |key, host, _: BackupRecord| {
             let unit = unit(title);
             let process = async {
                 let request = FactsRequest { units: vec![unit.clone()], ..FactsRequest::default() };

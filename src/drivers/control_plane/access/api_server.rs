@@ -18,7 +18,6 @@ use crate::drivers::ca_rotation::read_text;
 use crate::drivers::control_plane::KIND;
 use crate::drivers::control_plane::journal::HostState;
 use crate::drivers::control_plane::layout::{UNITS, api_server_unit, ca, dir};
-use crate::drivers::control_plane::observe::applied::Links;
 use crate::drivers::control_plane::observe::cluster::undecryptable_secret;
 use crate::drivers::control_plane::observe::readiness::{
     Server, becomes_ready, is_ready, open_if_ready,
@@ -29,6 +28,7 @@ use crate::drivers::control_plane::perform::handover::move_leaders;
 use crate::drivers::control_plane::perform::restart::MARGIN;
 use crate::drivers::journal::Journal as _;
 use crate::drivers::record_name;
+use crate::drivers::records::{ControlPlaneRecord, RecordType as _, read_record};
 use crate::drivers::signing::ClientKey;
 use crate::engine::record::{Claim, Record};
 
@@ -57,11 +57,11 @@ pub(crate) async fn observe_api_server(
     name: &str,
     cluster: &str,
 ) -> Result<Option<ApiServer>, HostError> {
-    let record = record_name(&claim(name));
-    let names = [record.as_str()];
-    let (records, found) = tokio::try_join!(host.records(&names), Deployed::read(host, name))?;
-    let record = records.first().and_then(|it| Record::parse(it.format, &it.content).ok());
-    let uses_cluster = |it: &Record| Links::of(&it.applied).etcd.is(cluster);
+    let record_name = record_name(&claim(name));
+    let (record, found) =
+        tokio::try_join!(read_record(host, &record_name), Deployed::read(host, name))?;
+    let uses_cluster =
+        |record: &Record| ControlPlaneRecord::of(record).is_some_and(|it| it.etcd.has_id(cluster));
     let (Some(record), Some(found)) = (record.filter(uses_cluster), found) else { return Ok(None) };
     let serves = match Server::started_with(found.running()) {
         Some(server) => is_ready(host, server, &credentials(host, &found.name).await?).await,

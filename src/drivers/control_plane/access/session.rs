@@ -8,41 +8,19 @@ use planner::control_plane::{Version, parse_minor};
 use planner::health::CommonCause;
 use planner::kubernetes::Status;
 use planner::node_pool::ClusterSettings;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::Mutex;
 
 use crate::drivers::control_plane::{ADMINISTRATORS, Access, KIND, issue};
 use crate::drivers::recorded;
+use crate::drivers::records::{ControlPlaneRecord, RecordType as _};
 use crate::engine::{AllFailed, Fleet, causes, chain};
 
 /// The lifetime of a connection's client certificate. Its private key stays in this process.
 const LIFETIME: Duration = Duration::from_hours(1);
 /// The maximum number of reconnects per request. `--goaway-chance` closes connections, and API servers restart.
 const RECONNECTS: usize = 3;
-
-/// The attributes in the control plane's host record that nodes depend on.
-#[derive(Deserialize)]
-struct Applied {
-    version: String,
-    emulated_version: Option<String>,
-    service_cidrs: Option<Vec<String>>,
-    pod_cidrs: Option<Vec<String>>,
-    cluster_domain: Option<String>,
-    controller_manager: Option<ControllerManager>,
-    certificates: Option<Certificates>,
-}
-
-#[derive(Deserialize)]
-struct ControllerManager {
-    extra_args: Option<Vec<String>>,
-}
-
-#[derive(Deserialize)]
-struct Certificates {
-    auto_renew: Option<bool>,
-}
 
 /// An API client that connects on first use and reconnects when necessary. Every request must therefore be safe to repeat.
 #[derive(Debug)]
@@ -72,23 +50,19 @@ impl Session {
                 source: it.into(),
             })
         });
-        let applied = read
-            .await
-            .map_err(|it| HostError::Unreachable {
-                host: self.called.clone(),
-                source: AllFailed(it).into(),
-            })?
-            .applied;
-        let applied: Applied = serde_json::from_value(Value::Object(applied))
-            .map_err(|it| self.failed("parse the recorded settings", it.to_string()))?;
-        let ranges = |list: Option<Vec<String>>| {
-            list.into_iter().flatten().filter_map(|it| it.parse().ok()).collect()
-        };
-        let arguments = applied.controller_manager.and_then(|it| it.extra_args).unwrap_or_default();
-        let version: Version = applied
-            .version
-            .parse()
-            .map_err(|it| self.failed("parse the recorded Kubernetes version", format!("{it}")))?;
+        let record = read.await.map_err(|it| HostError::Unreachable {
+            host: self.called.clone(),
+            source: AllFailed(it).into(),
+        })?;
+        let applied = ControlPlaneRecord::of(&record).ok_or_else(|| {
+            self.failed("parse the recorded settings", "an attribute has the wrong type".to_owned())
+        })?;
+        let ranges = |list: &[String]| list.iter().filter_map(|it| it.parse().ok()).collect();
+        let arguments = &applied.controller_manager.extra_args;
+        let version: Version =
+            applied.version.as_deref().unwrap_or_default().parse().map_err(|it| {
+                self.failed("parse the recorded Kubernetes version", format!("{it}"))
+            })?;
         let emulated = applied.emulated_version.as_deref().and_then(parse_minor);
         let settings = ClusterSettings {
             name: name.to_owned(),
@@ -96,12 +70,12 @@ impl Session {
             emulated: emulated.filter(|it| *it < version.minor),
             endpoint: self.endpoint.clone(),
             ca: self.access.trusted(),
-            service_cidrs: ranges(applied.service_cidrs),
-            pod_cidrs: ranges(applied.pod_cidrs),
-            domain: applied.cluster_domain.unwrap_or_default(),
+            service_cidrs: ranges(&applied.service_cidrs),
+            pod_cidrs: ranges(&applied.pod_cidrs),
+            domain: applied.cluster_domain.clone().unwrap_or_default(),
             controller_arguments: arguments.iter().map(|it| it.replace('_', "-")).collect(),
         };
-        Ok((settings, applied.certificates.and_then(|it| it.auto_renew) != Some(false)))
+        Ok((settings, applied.renews_certificates()))
     }
 
     /// Sends a request, and returns `None` if the object does not exist. [`Self::explain`] converts the error.

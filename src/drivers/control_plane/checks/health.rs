@@ -13,11 +13,9 @@ use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Problem};
 use planner::host::{Metrics, Placement};
 use planner::name::ClusterName;
 use planner::undecryptable::UndecryptableSecret;
-use serde::Deserialize;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::drivers::ca_rotation::read_text;
-use crate::drivers::control_plane::KIND;
 use crate::drivers::control_plane::access::api_server::read_journal;
 use crate::drivers::control_plane::access::{ADMINISTRATORS, Access, credentials};
 use crate::drivers::control_plane::layout::{ETCD_CREDENTIALS, UNITS, ca, dir};
@@ -25,39 +23,12 @@ use crate::drivers::control_plane::observe::cluster::undecryptable_secret;
 use crate::drivers::control_plane::observe::running::flag;
 use crate::drivers::control_plane::perform::etcd_proxy::{self, proxy_unit};
 use crate::drivers::health::{
-    Checked, Links, Services, check_hosts, expiries, is_full, locate, without_credentials,
+    Checked, HostChecks, Links, Services, check_hosts, expiries, is_full, locate,
+    without_credentials,
 };
+use crate::drivers::records::ControlPlaneRecord;
 use crate::drivers::renewal;
 use crate::engine::{Fleet, FleetKey};
-
-/// The attributes of the control plane that the check needs.
-#[derive(Deserialize)]
-struct Applied {
-    etcd: Etcd,
-    metrics: Option<String>,
-    controller_manager: Controller,
-    scheduler: Controller,
-    serving_certificates: Option<Vec<ServingCertificate>>,
-    recovery_recipients: Option<Vec<String>>,
-    service_endpoints: Option<serde::de::IgnoredAny>,
-}
-
-#[derive(Deserialize)]
-struct Etcd {
-    /// The client URLs, in the order of `hosts`.
-    endpoints: Vec<String>,
-    hosts: serde_json::Map<String, serde_json::Value>,
-}
-
-#[derive(Deserialize)]
-struct Controller {
-    extra_args: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct ServingCertificate {
-    certificate: String,
-}
 
 /// The results of one host.
 struct Node {
@@ -103,8 +74,8 @@ pub(crate) fn units(name: &ClusterName) -> [String; 5] {
 pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health {
     let credentials = timeout_at(by, credentials(fleet, access)).await.ok().flatten();
     let credentials = credentials.as_ref();
-    let (nodes, mut health) =
-        check_hosts(fleet, (KIND, access.name.as_str()), by, async |key, host, applied| {
+    let HostChecks { results: nodes, mut health, .. } =
+        check_hosts(fleet, access.name.as_str(), by, async |key, host, applied| {
             let Some(server) = access.nodes.get(key.as_str()).copied() else { return Ok(None) };
             let placement = Placement {
                 address: server.ip(),
@@ -163,7 +134,7 @@ struct NodeCheck<'a> {
     key: &'a str,
     host: &'a Host,
     name: &'a ClusterName,
-    applied: Applied,
+    applied: ControlPlaneRecord,
     placement: Placement,
     /// The addresses of the hosts that do not answer the provider.
     silent: BTreeSet<IpAddr>,
@@ -181,7 +152,7 @@ impl NodeCheck<'_> {
         let process = services.facts.units.iter().find(|it| it.name == units[0]);
         let arguments = process.map(|it| it.arguments.as_slice()).unwrap_or_default();
         let route = Route::of(arguments);
-        let members = self.applied.etcd.members();
+        let members = self.applied.etcd_members();
         let files = ETCD_CREDENTIALS.map(|it| format!("{}/pki/{it}", dir(self.name)));
         let controller = |it| async move { self.probe_controller(it).await };
         let (server, manager, scheduler, renewal, proxy, etcd, expiries, journal, undecryptable) = tokio::join!(
@@ -229,8 +200,7 @@ impl NodeCheck<'_> {
             let is_in_unit = self.route_in_unit(&units[0]).await? == Route::Proxy;
             advice = Some(problem(&units[0], Fault::LacksProxy { is_in_unit }));
         }
-        let has_recipients =
-            self.applied.recovery_recipients.as_ref().is_some_and(|it| !it.is_empty());
+        let has_recipients = !self.applied.recovery_recipients.is_empty();
         Ok(Node {
             problems,
             advice,
@@ -239,7 +209,7 @@ impl NodeCheck<'_> {
             etcd,
             serves: answer.is_some(),
             has_recipients,
-            has_service_endpoints: self.applied.service_endpoints.is_some(),
+            has_service_endpoints: self.applied.has_service_endpoints(),
             postponed: journal?.unwrap_or_default().postponed,
         })
     }
@@ -318,7 +288,7 @@ impl NodeCheck<'_> {
     }
 
     async fn probe_controller(&self, component: Component) -> Result<(), Fault> {
-        let Applied { metrics, controller_manager, scheduler, .. } = &self.applied;
+        let ControlPlaneRecord { metrics, controller_manager, scheduler, .. } = &self.applied;
         let own = if component == Component::Scheduler { scheduler } else { controller_manager };
         let ip = Metrics::named(metrics.as_ref()).address(self.placement);
         let address = SocketAddr::new(
@@ -348,20 +318,10 @@ impl NodeCheck<'_> {
     async fn expiries(&self) -> Result<Vec<Expiry>, HostError> {
         let path = format!("{}/ca.crt", ca(self.name, CaKind::FrontProxy));
         let front_proxy = expiries(Expiring::FrontProxyCa, self.host.read(&path, 0).await?.content);
-        let serving = self.applied.serving_certificates.iter().flatten().enumerate();
+        let serving = self.applied.serving_certificates.iter().enumerate();
         let serving =
             serving.flat_map(|(index, it)| expiries(Expiring::Serving(index), &it.certificate));
         Ok(front_proxy.into_iter().chain(serving).collect())
-    }
-}
-
-impl Etcd {
-    fn members(&self) -> BTreeMap<String, SocketAddr> {
-        let member = |(name, url): (&String, &String)| {
-            Some((name.clone(), url.strip_prefix("https://")?.parse().ok()?))
-        };
-        let names: BTreeSet<_> = self.hosts.keys().collect();
-        names.into_iter().zip(&self.endpoints).filter_map(member).collect()
     }
 }
 

@@ -9,10 +9,10 @@ use planner::pki::rotation::issuers;
 
 use crate::drivers::ca_rotation::read_text;
 use crate::drivers::control_plane::layout::{ETCD_CREDENTIALS, dir};
-use crate::drivers::control_plane::observe::applied::Links;
 use crate::drivers::control_plane::{ControlPlane, KIND};
 use crate::drivers::record_name;
-use crate::engine::record::{Claim, Record};
+use crate::drivers::records::{ControlPlaneRecord, RecordType as _, read_record};
+use crate::engine::record::Claim;
 use crate::engine::{FleetKey, most_severe};
 
 /// Returns true if this node of the control plane `name` uses the etcd cluster with the id `cluster` and still depends on a CA other
@@ -24,10 +24,9 @@ pub(crate) async fn depends_on_other_ca(
     ca: &Certificate,
 ) -> Result<bool, HostError> {
     let claim = Claim { kind: KIND.to_owned(), name: name.to_owned(), id: None, given: None };
-    let records = host.records(&[&record_name(&claim)]).await?;
-    let record = records.first().and_then(|it| Record::parse(it.format, &it.content).ok());
-    let etcd = record.map(|it| Links::of(&it.applied).etcd);
-    let (Some(etcd), Ok(name)) = (etcd.filter(|it| it.is(cluster)), name.parse()) else {
+    let record = read_record(host, &record_name(&claim)).await?;
+    let etcd = record.as_ref().and_then(ControlPlaneRecord::of).map(|it| it.etcd);
+    let (Some(etcd), Ok(name)) = (etcd.filter(|it| it.has_id(cluster)), name.parse()) else {
         return Ok(false);
     };
     // An apply updates the record after it has restarted the API servers.

@@ -11,17 +11,18 @@ use planner::name::ClusterName;
 use planner::pki::rotation::{Ca, MAIN, issuers};
 use tokio::time::timeout;
 
-use super::applied::Links;
 use crate::drivers::ca_rotation::{ROTATION_FILE, RotationFile, read_text};
 use crate::drivers::control_plane::KIND;
 use crate::drivers::control_plane::layout::{ca, dir};
+use crate::drivers::records::{ControlPlaneRecord, RecordType as _, ResourceRecords};
 use crate::drivers::{Unrecorded, recorded, unreachable};
+use crate::engine::record::Record;
 use crate::engine::{Answers, Fleet, FleetKey, by_spelling, chain};
 
 /// The time that the other hosts get after the first usable answer. That answer may come from a host that has missed a change.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// The connection details that one host has stored.
+/// The connection details of a control plane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Discovered {
     /// The address of the API, as `host:port`.
@@ -30,12 +31,17 @@ pub struct Discovered {
     pub previous_endpoints: Vec<String>,
     /// The CA certificates for clients, in PEM.
     pub ca: String,
-    /// The revision of the host's rotation file, or 0 if no CA was ever rotated.
-    revision: u64,
 }
 
-/// Reads the connection details of the control plane with this name and ID. If the hosts disagree, the latest CA rotation decides, and
-/// then the majority.
+/// The record and the CA certificates that one host has stored.
+struct Stored {
+    record: Record,
+    ca: String,
+    /// The revision of the host's rotation file, or 0 if no CA was ever rotated.
+    rotation_revision: u64,
+}
+
+/// Reads the connection details of the control plane with this name and ID from its hosts.
 ///
 /// # Errors
 /// Returns the error of each host, by its key, if no host has the details.
@@ -48,7 +54,7 @@ pub async fn discover(
     for key in fleet.keys() {
         pending.push(ask(fleet, key.to_owned(), name, id));
     }
-    let mut answers: Answers<Discovered> = BTreeMap::new();
+    let mut answers: Answers<Stored> = BTreeMap::new();
     while let Some(answer) = pending.next().await {
         answers.extend(answer);
         if answers.values().any(Result::is_ok) {
@@ -63,17 +69,29 @@ pub async fn discover(
     // A host that has not answered by then is ignored.
     let _ = timeout(GRACE, others).await;
     let found: Vec<_> = answers.values().flatten().collect();
-    let votes = |one: &Discovered| found.iter().filter(|it| **it == one).count();
-    let best = found.iter().copied().max_by_key(|it| (it.revision, votes(it)));
-    best.cloned().ok_or_else(|| by_spelling(unreachable(&answers)))
+    choose(&found).ok_or_else(|| by_spelling(unreachable(&answers)))
 }
 
-async fn ask(fleet: &Fleet, key: FleetKey, name: &ClusterName, id: &str) -> Answers<Discovered> {
+/// Takes the endpoints from the current record, and the CA certificates from the latest rotation. Among equal rotations, the majority
+/// decides.
+fn choose(found: &[&Stored]) -> Option<Discovered> {
+    let records = ResourceRecords::new(found.iter().map(|it| &it.record).enumerate());
+    let current = ControlPlaneRecord::of(records.current()?)?;
+    let votes = |ca: &str| found.iter().filter(|other| other.ca == ca).count();
+    let latest = found.iter().max_by_key(|it| (it.rotation_revision, votes(&it.ca)))?;
+    Some(Discovered {
+        endpoint: current.endpoint?,
+        previous_endpoints: current.previous_endpoints,
+        ca: latest.ca.clone(),
+    })
+}
+
+async fn ask(fleet: &Fleet, key: FleetKey, name: &ClusterName, id: &str) -> Answers<Stored> {
     let keys = BTreeSet::from([key]);
     fleet.observe_some(&keys, async |_, host| read(&host, name, id).await).await
 }
 
-async fn read(host: &Host, name: &ClusterName, id: &str) -> Result<Discovered, HostError> {
+async fn read(host: &Host, name: &ClusterName, id: &str) -> Result<Stored, HostError> {
     let failed = |reason: &str| HostError::Failed {
         host: host.name().clone(),
         call: "read the endpoint and the CA of the control plane".to_owned(),
@@ -87,8 +105,7 @@ async fn read(host: &Host, name: &ClusterName, id: &str) -> Result<Discovered, H
     if record.id != id {
         return Err(failed("the host belongs to another control plane of the same name"));
     }
-    let links = Links::of(&record.applied);
-    let endpoint = links.endpoint.unwrap_or_default();
+    let endpoint = ControlPlaneRecord::of(&record).and_then(|it| it.endpoint).unwrap_or_default();
     if endpoint.parse::<Endpoint>().is_err() {
         return Err(failed("the record has no valid endpoint"));
     }
@@ -106,6 +123,27 @@ async fn read(host: &Host, name: &ClusterName, id: &str) -> Result<Discovered, H
     if issuers(&bundle).is_empty() {
         return Err(failed("the host has no CA certificate"));
     }
-    let previous_endpoints = links.previous_endpoints.unwrap_or_default();
-    Ok(Discovered { endpoint, previous_endpoints, ca: bundle, revision: rotation.revision })
+    Ok(Stored { record, ca: bundle, rotation_revision: rotation.revision })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::drivers::records::testing::record;
+
+    #[test]
+    fn takes_endpoint_from_current_record_and_ca_from_latest_rotation() {
+        let stored = |revision, endpoint: &str, rotation_revision, ca: &str| Stored {
+            record: record(KIND, revision, &json!({"endpoint": endpoint})),
+            ca: ca.to_owned(),
+            rotation_revision,
+        };
+        let moved = stored(2, "new:6443", 0, "old CA");
+        let restored = stored(1, "old:6443", 0, "old CA");
+        assert_eq!(choose(&[&moved, &restored, &restored]).unwrap().endpoint, "new:6443");
+        let rotated = stored(2, "new:6443", 1, "new CA");
+        assert_eq!(choose(&[&rotated, &moved, &moved]).unwrap().ca, "new CA");
+    }
 }

@@ -1,7 +1,6 @@
 //! The observation of one host through its agent. The components themselves are probed in `readiness`.
 #![expect(clippy::disallowed_methods, reason = "judges certificates by the clock")]
 
-pub(super) mod applied;
 pub(super) mod cluster;
 pub(super) mod discovery;
 pub(super) mod encryption;

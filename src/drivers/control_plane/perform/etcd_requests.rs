@@ -10,14 +10,14 @@ use host::{HostError, Locked};
 use planner::control_plane::{Data, EncryptionKey, Keyring};
 use planner::health::CommonCause;
 use planner::name::Name;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::adoption::take_offer;
 use crate::drivers::control_plane::keys::certificates::sign_all;
-use crate::drivers::control_plane::observe::applied::{Links, Machine};
 use crate::drivers::control_plane::{ControlPlane, RunConfig};
 use crate::drivers::etcd_client::{self, issue};
 use crate::drivers::journal::Journal as _;
+use crate::drivers::records::{ControlPlaneRecord, HostObject, RecordType as _};
 use crate::drivers::{Recorded, record_name, write_record};
 use crate::engine::record::{Claim, Record};
 use crate::engine::{FleetKey, causes, chain};
@@ -124,7 +124,7 @@ impl ControlPlane<'_> {
     /// Repeats the registration if the etcd hosts have an `instance_id`. A replaced machine has no record of the control plane, and
     /// the last record would be lost with the last original machine.
     pub(crate) async fn register_on_replaceable_etcd(&mut self) {
-        if Links::of(&self.run_config.own.applied).etcd.has_instance_id() {
+        if desired_record(&self.run_config).has_replaceable_etcd_host() {
             let secret = self.first_secret();
             self.report_to_etcd(secret.as_ref()).await;
         }
@@ -165,8 +165,8 @@ impl ControlPlane<'_> {
     /// Returns the consumer record. A restore of etcd uses it to stop the API servers and to tell which keys can decrypt the data.
     fn as_consumer(&self, secret: Option<&EncryptionKey>) -> Consumer {
         let own = &self.run_config.own;
-        let hosts =
-            Links::of(&own.applied).nodes.into_iter().map(|(key, it)| (key, it.host)).collect();
+        let nodes = desired_record(&self.run_config).nodes;
+        let hosts = nodes.into_iter().map(|(key, node)| (key, json!(node.host))).collect();
         let encryption_key = secret.map(|first| {
             let rotated = self.latest_keyring().unwrap_or_default();
             Keyring { first: Some(first.clone()), ..rotated }.fingerprints().join(",")
@@ -180,18 +180,25 @@ impl ControlPlane<'_> {
     }
 }
 
+/// Returns the configuration that this run writes to the records.
+fn desired_record(run_config: &RunConfig) -> ControlPlaneRecord {
+    ControlPlaneRecord::of(&run_config.own.record(true)).unwrap_or_default()
+}
+
 /// Returns true if the record of a node names another etcd cluster than the configuration does.
 pub(crate) fn had_other_etcd(recorded: &Recorded, run_config: &RunConfig) -> bool {
     let Recorded::Ours(record) = recorded else { return false };
-    let ids = [&record.applied, &run_config.own.applied].map(|it| Links::of(it).etcd.id);
-    matches!(ids, [Some(before), Some(now)] if before != now)
+    let recorded_id = ControlPlaneRecord::of(record).and_then(|it| it.etcd.id);
+    let desired_id = desired_record(run_config).etcd.id;
+    matches!((recorded_id, desired_id), (Some(recorded), Some(desired)) if recorded != desired)
 }
 
 /// Returns true if `other` is the record of a control plane that `own` has replaced. A recovery without the state gives a new id.
 fn is_replaced(other: &Consumer, own: &Consumer, lost_hosts: &BTreeSet<Name>) -> bool {
+    let address = |host: &Json| HostObject::of(host)?.address;
     let is_gone = |(key, host): (&String, &Json)| {
         lost_hosts.iter().any(|it| it.as_str() == key)
-            || own.hosts.values().any(|it| Machine::of(it).address == Machine::of(host).address)
+            || own.hosts.values().any(|it| address(it) == address(host))
     };
     other.name == own.name && other.hosts.iter().all(is_gone)
 }

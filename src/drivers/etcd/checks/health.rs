@@ -11,29 +11,20 @@ use planner::etcd::{ClusterName, MemberId, quorum};
 use planner::health::Space;
 use planner::health::{Advisory, Expiring, Fault, Health, Problem};
 use planner::name::Name;
-use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
 use super::status::alarms;
-use crate::drivers::etcd::KIND;
 use crate::drivers::etcd::observe::hashes::lagging;
 use crate::drivers::etcd::observe::members::{Answer, ask_through};
 use crate::drivers::etcd::run_config::PEER;
 use crate::drivers::etcd_client::{Access, certificates, credentials};
 use crate::drivers::health::{
-    Checked, Links, Services, check_hosts, expiries, locate, retry_until, without_credentials,
+    Checked, HostChecks, Links, Services, check_hosts, expiries, locate, retry_until,
+    without_credentials,
 };
+use crate::drivers::records::EtcdRecord;
 use crate::drivers::{backup, renewal};
 use crate::engine::Fleet;
-
-/// The attributes of the cluster that the check needs.
-#[derive(Deserialize)]
-struct Applied {
-    data_dir: Option<String>,
-    wal_dir: Option<String>,
-    peer_port: u16,
-    quota_backend_bytes: u64,
-}
 
 /// The results of one host.
 struct Member {
@@ -58,8 +49,8 @@ pub(crate) fn units(cluster: &ClusterName) -> [String; 3] {
 pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health {
     let credentials = timeout_at(by, credentials(fleet, access)).await.ok().flatten();
     let credentials = credentials.as_ref();
-    let (members, mut health) =
-        check_hosts(fleet, (KIND, access.name.as_str()), by, async |key, host, applied| {
+    let HostChecks { results: members, mut health, .. } =
+        check_hosts(fleet, access.name.as_str(), by, async |key, host, applied| {
             Box::pin(check_member(&key, &host, &applied, access, credentials)).await
         })
         .await;
@@ -128,10 +119,17 @@ pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health
 async fn check_member(
     key: &Name,
     host: &Host,
-    applied: &Applied,
+    applied: &EtcdRecord,
     access: &Access,
     credentials: Option<&Credentials>,
 ) -> Result<Member, HostError> {
+    let (Some(peer_port), Some(quota)) = (applied.peer_port, applied.quota_backend_bytes) else {
+        return Err(HostError::Failed {
+            host: host.name().clone(),
+            call: "read the record of the etcd cluster".to_owned(),
+            reason: "it lacks `peer_port` or `quota_backend_bytes`".to_owned(),
+        });
+    };
     let units = units(&access.name);
     let data_dir =
         applied.data_dir.clone().unwrap_or_else(|| format!("/var/lib/etcd/{}", access.name));
@@ -149,7 +147,7 @@ async fn check_member(
     };
     let others = access.members.iter().filter(|(other, _)| other.as_current() != Some(key));
     let peers: BTreeMap<_, _> = others
-        .map(|(other, client)| (other.to_string(), SocketAddr::new(client.ip(), applied.peer_port)))
+        .map(|(other, client)| (other.to_string(), SocketAddr::new(client.ip(), peer_port)))
         .collect();
     let directory = certificates(access.name.as_str());
     let files = ["ca.crt", &format!("{PEER}.crt"), &format!("{PEER}.key")]
@@ -182,11 +180,5 @@ async fn check_member(
         .iter()
         .flat_map(|it| &it.names)
         .any(|it| it.starts_with(&prefix));
-    Ok(Member {
-        answer: answer.flatten(),
-        problems,
-        peers,
-        quota: applied.quota_backend_bytes,
-        has_backup,
-    })
+    Ok(Member { answer: answer.flatten(), problems, peers, quota, has_backup })
 }

@@ -16,13 +16,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::holders;
 use super::reachability::blocked_address;
-use crate::drivers::health::{Services, check_hosts, retry_until};
+use crate::drivers::health::{HostChecks, Services, check_hosts, retry_until};
+use crate::drivers::load_balancer::LOG_LINES;
 use crate::drivers::load_balancer::layout::{engine_units, hook_unit, keepalived_unit};
-use crate::drivers::load_balancer::observe::applied::Applied;
 use crate::drivers::load_balancer::observe::programs;
 use crate::drivers::load_balancer::observe::proxy_status::answer;
 use crate::drivers::load_balancer::perform::peers;
-use crate::drivers::load_balancer::{KIND, LOG_LINES};
+use crate::drivers::records::LoadBalancerRecord;
 use crate::engine::{Fleet, FleetKey};
 
 /// The results of one host.
@@ -47,8 +47,8 @@ pub(crate) fn units(name: &ClusterName) -> Vec<String> {
 
 /// Checks the services of each node, the backends as each proxy sees them, and the holder of the virtual IP.
 pub(crate) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Health {
-    let (nodes, mut health) =
-        check_hosts(fleet, (KIND, name.as_str()), by, async |key, host, applied| {
+    let HostChecks { results: nodes, mut health, .. } =
+        check_hosts(fleet, name.as_str(), by, async |key, host, applied| {
             let is_local = fleet.is_local(&FleetKey::current(&key));
             check_node(&key, &host, &applied, name, is_local, &fleet.silent_addresses()).await
         })
@@ -116,7 +116,7 @@ async fn reach_holder(
 async fn check_node(
     key: &Name,
     host: &Host,
-    applied: &Applied,
+    applied: &LoadBalancerRecord,
     name: &ClusterName,
     is_local: bool,
     silent: &BTreeSet<IpAddr>,

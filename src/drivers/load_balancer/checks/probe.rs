@@ -10,11 +10,10 @@ use planner::name::ClusterName;
 
 use crate::drivers::load_balancer::KIND;
 use crate::drivers::load_balancer::layout::{engine_units, keepalived_unit};
-use crate::drivers::load_balancer::observe::applied::Applied;
 use crate::drivers::load_balancer::observe::programs;
 use crate::drivers::load_balancer::observe::proxy_status::answer;
 use crate::drivers::ownership::called;
-use crate::engine::record::{Record, view};
+use crate::drivers::records::{LoadBalancerRecord, RecordType as _, read_record};
 
 /// The age in seconds from which keepalived can take over. Before that it checks the proxy, and listens for the current holder.
 const SETTLED_AFTER: u64 = 5;
@@ -39,11 +38,10 @@ pub(crate) fn units(name: &ClusterName) -> Vec<String> {
     [keepalived_unit(name)].into_iter().chain(proxies.into_iter().rev()).collect()
 }
 
-async fn applied(host: &Host, name: &ClusterName) -> Result<Applied, HostError> {
-    let records = host.records(&[&called(KIND, name.as_str())]).await?;
-    let record =
-        records.first().and_then(|stored| Record::parse(stored.format, &stored.content).ok());
-    Ok(record.and_then(|record| view(&record.applied)).unwrap_or_default())
+/// Reads the record of a host. Without one, the attributes have their defaults.
+async fn applied(host: &Host, name: &ClusterName) -> Result<LoadBalancerRecord, HostError> {
+    let record = read_record(host, &called(KIND, name.as_str())).await?;
+    Ok(record.as_ref().and_then(LoadBalancerRecord::of).unwrap_or_default())
 }
 
 /// Fails if the services of a node, which must not be a local host, could not start again after a stop.

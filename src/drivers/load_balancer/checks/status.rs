@@ -12,8 +12,8 @@ use planner::name::ClusterName;
 use tokio::time::timeout;
 
 use crate::drivers::load_balancer::KIND;
-use crate::drivers::load_balancer::observe::applied::Applied;
 use crate::drivers::load_balancer::observe::proxy_status::answer;
+use crate::drivers::records::{LoadBalancerRecord, RecordType as _};
 use crate::drivers::{Recorded, record_name};
 use crate::engine::record::Claim;
 use crate::engine::{Fleet, FleetKey, unusable};
@@ -96,7 +96,7 @@ async fn read_status(
     })?;
     let owner = Recorded::of(&records, claim);
     let has = |it: IpAddr| facts.addresses.iter().any(|own| own.address == it.to_string());
-    let applied = Applied::of(&owner);
+    let applied = owner.record().and_then(LoadBalancerRecord::of).unwrap_or_default();
     let (holds, engine) = (applied.virtual_ip().is_some_and(has), applied.engine());
     let status = match Files::new(name, "", false) {
         Ok(files) => match answer(host, engine, &files).await {

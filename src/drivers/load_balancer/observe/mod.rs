@@ -1,6 +1,5 @@
 //! Observation of a single node.
 
-pub(super) mod applied;
 mod bindings;
 pub(super) mod host_facts;
 pub(super) mod programs;
@@ -21,13 +20,13 @@ use planner::load_balancer::{
 };
 use sha256::Sha256;
 
-use self::applied::Applied;
 use self::host_facts::{HostFacts, State, request, versions};
 use self::proxy_status::answer;
 use super::layout::{HostLayout, Wanted};
 use super::perform::peers;
 use super::run_config::RunConfig;
 use crate::drivers::agent_service::needrestart;
+use crate::drivers::records::{LoadBalancerRecord, RecordType as _};
 use crate::drivers::{
     Marker, Recorded, Running as Service, SeenHost, agent_service, record_name, stamp_path,
 };
@@ -238,6 +237,7 @@ pub(super) async fn observe(
     let holds = desired.virtual_ip.as_ref().is_some_and(|it| has(it.address.address()));
     let keepalived = keepalived(&host_facts, &wanted);
     // Until keepalived has loaded the new configuration, it still manages the previous address.
+    let applied = recorded.record().and_then(LoadBalancerRecord::of).unwrap_or_default();
     let manages_previous_address =
         desired.virtual_ip.is_some() && keepalived == Keepalived::Running { is_current: false };
     Ok(HostObservation {
@@ -256,8 +256,7 @@ pub(super) async fn observe(
             proxy,
             predecessor,
             keepalived,
-            holds: holds
-                || manages_previous_address && Applied::of(&recorded).virtual_ip().is_some_and(has),
+            holds: holds || manages_previous_address && applied.virtual_ip().is_some_and(has),
         },
         holds,
         changes_network,

@@ -3,8 +3,8 @@
 use host::messages::{FactsReply, FactsRequest, file};
 use planner::load_balancer::Engine;
 
-use super::applied::Applied;
 use super::host_facts::{KEEPALIVED, MODULES, program};
+use crate::drivers::records::LoadBalancerRecord;
 
 /// Returns the request for the facts that the other functions need. It must not go to a local host, which has no packages.
 pub(crate) fn request() -> FactsRequest {
@@ -19,7 +19,7 @@ pub(crate) fn request() -> FactsRequest {
 pub(crate) fn missing_proxy(
     facts: &FactsReply,
     engine: Engine,
-    applied: &Applied,
+    applied: &LoadBalancerRecord,
 ) -> Option<String> {
     let lacks_module = engine == Engine::Nginx
         && applied.installs_packages()
@@ -30,7 +30,10 @@ pub(crate) fn missing_proxy(
 }
 
 /// Names the program of keepalived if the node needs and lacks it.
-pub(crate) fn missing_keepalived(facts: &FactsReply, applied: &Applied) -> Option<String> {
+pub(crate) fn missing_keepalived(
+    facts: &FactsReply,
+    applied: &LoadBalancerRecord,
+) -> Option<String> {
     (applied.virtual_ip().is_some() && lacks(facts, KEEPALIVED)).then(|| KEEPALIVED.to_owned())
 }
 

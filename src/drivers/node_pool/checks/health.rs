@@ -12,10 +12,11 @@ use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::Instant;
 
-use crate::drivers::health::{Services, check_hosts, reach};
+use crate::drivers::health::{HostChecks, Services, check_hosts, reach};
 use crate::drivers::node_pool::backlog::Backlog;
 use crate::drivers::node_pool::observe::kernel::overridden_settings;
-use crate::drivers::node_pool::{KIND, KUBELET, RUNTIME, UNITS};
+use crate::drivers::node_pool::{KUBELET, RUNTIME, UNITS};
+use crate::drivers::records::NodePoolRecord;
 use crate::drivers::stamp_path;
 use crate::engine::Fleet;
 
@@ -23,24 +24,6 @@ const SOCKET: &str = "/run/containerd/containerd.sock";
 /// The `PATH` that systemd gives to containerd.
 const DIRECTORIES: [&str; 6] =
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
-
-/// The attributes of the pool that the check needs.
-#[derive(Deserialize)]
-struct Applied {
-    control_plane: ControlPlane,
-    packages: Option<Vec<String>>,
-    container_runtime: Option<Runtime>,
-}
-
-#[derive(Deserialize)]
-struct Runtime {
-    version: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct ControlPlane {
-    endpoint: String,
-}
 
 /// The KubeletConfiguration fields that set the address of `/healthz`.
 #[derive(Default, Deserialize)]
@@ -52,20 +35,21 @@ struct Kubelet {
 
 /// Checks the services and the kernel settings of each node, and the connection from the node to the API endpoint.
 pub(crate) async fn check(fleet: &Fleet, name: &str, by: Instant) -> Health {
-    let (results, mut health) = check_hosts(fleet, (KIND, name), by, async |key, host, applied| {
-        let refusals = Backlog::read(&host).await?.refusals;
-        // A node whose Node object was refused has no services yet.
-        let has_joined =
-            refusals.is_empty() || !host.read(&stamp_path(KUBELET), 0).await?.content.is_empty();
-        let mut problems = Vec::new();
-        if has_joined {
-            problems = Box::pin(check_node(&key, &host, &applied)).await?;
-        }
-        let postponed = refusals.into_iter().map(Fault::RefusedWrites);
-        problems.extend(postponed.map(|it| Problem::new(key.as_str(), KUBELET, it)));
-        Ok((problems, has_joined))
-    })
-    .await;
+    let HostChecks { results, mut health, .. } =
+        check_hosts(fleet, name, by, async |key, host, applied| {
+            let refusals = Backlog::read(&host).await?.refusals;
+            // A node whose Node object was refused has no services yet.
+            let has_joined = refusals.is_empty()
+                || !host.read(&stamp_path(KUBELET), 0).await?.content.is_empty();
+            let mut problems = Vec::new();
+            if has_joined {
+                problems = Box::pin(check_node(&key, &host, &applied)).await?;
+            }
+            let postponed = refusals.into_iter().map(Fault::RefusedWrites);
+            problems.extend(postponed.map(|it| Problem::new(key.as_str(), KUBELET, it)));
+            Ok((problems, has_joined))
+        })
+        .await;
     let unjoined: Vec<_> = results.iter().filter(|it| !it.1.1).map(|it| it.0.to_string()).collect();
     let is_advice = |it: &Problem| matches!(&it.fault, Fault::Sysctl(it) if !it.stops_traffic);
     (health.advice, health.problems) =
@@ -78,7 +62,11 @@ pub(crate) async fn check(fleet: &Fleet, name: &str, by: Instant) -> Health {
     health
 }
 
-async fn check_node(key: &Name, host: &Host, applied: &Applied) -> Result<Vec<Problem>, HostError> {
+async fn check_node(
+    key: &Name,
+    host: &Host,
+    applied: &NodePoolRecord,
+) -> Result<Vec<Problem>, HostError> {
     let request = FactsRequest {
         units: UNITS.map(str::to_owned).into(),
         files: DIRECTORIES.map(|it| format!("{it}/runc").into()).into(),
@@ -88,7 +76,8 @@ async fn check_node(key: &Name, host: &Host, applied: &Applied) -> Result<Vec<Pr
     let config = host.read(paths::KUBELET_CONFIG, 0).await?.content;
     let config: Kubelet = serde_json::from_slice(&config).unwrap_or_default();
     let endpoint = async {
-        let Ok(endpoint) = applied.control_plane.endpoint.parse::<Endpoint>() else {
+        let recorded = applied.control_plane.endpoint.as_deref();
+        let Some(Ok(endpoint)) = recorded.map(str::parse::<Endpoint>) else {
             return Ok(None);
         };
         reach(host, "the Kubernetes API endpoint", (endpoint.host(), endpoint.port())).await
@@ -113,7 +102,7 @@ async fn check_node(key: &Name, host: &Host, applied: &Applied) -> Result<Vec<Pr
     );
     // Users who set `packages` may have chosen an OCI runtime other than runc. A release of runc is in another directory, and the
     // refresh reports it if it is missing.
-    let has_release = applied.container_runtime.as_ref().is_some_and(|it| it.version.is_some());
+    let has_release = applied.has_runtime_release();
     if applied.packages.is_none() && !has_release && !services.facts.files.iter().any(is_executable)
     {
         problems.push(Problem::new(key.as_str(), RUNTIME, Fault::NoRunc));
