@@ -29,6 +29,7 @@ pub use self::repair::Repairs;
 pub(super) use self::services::{Checked, Services, retry_until, service};
 use super::ownership::called;
 use super::records::{RecordType, read_record};
+use crate::engine::record::Record;
 use crate::engine::{Fleet, FleetKey, unusable};
 
 /// The reason for a host that has accepted the login, but has not finished its check in time.
@@ -46,6 +47,8 @@ struct HostCheck<T> {
 pub(super) struct HostChecks<T> {
     /// The results of the hosts that were checked.
     pub(super) results: BTreeMap<Name, T>,
+    /// The records of those hosts.
+    pub(super) records: BTreeMap<Name, Record>,
     /// A report that lists all hosts, and no problem yet.
     pub(super) health: Health,
 }
@@ -74,10 +77,10 @@ where
             let (record, facts) =
                 tokio::try_join!(read_record(&host, record_name), host.facts(request))?;
             let applied = record.as_ref().and_then(R::of);
-            let Some(applied) = applied else {
+            let (Some(record), Some(applied)) = (record, applied) else {
                 return Ok(Err(format!("the host has no readable record {record_name}").into()));
             };
-            Ok(Ok((check(name.clone(), host, applied).await?, facts)))
+            Ok(Ok((check(name.clone(), host, applied).await?, record, facts)))
         });
         // Each host has its own limit, which covers the connection too.
         let answer = timeout_at(by, checked).await.ok().and_then(|it| it.into_values().next());
@@ -90,10 +93,11 @@ where
         HostCheck { name, result, is_slow }
     };
     let names: Vec<Name> = fleet.keys().filter_map(FleetKey::as_current).cloned().collect();
-    let mut results = BTreeMap::new();
+    let (mut results, mut records) = (BTreeMap::new(), BTreeMap::new());
     let (mut clocks, mut health) = (BTreeMap::new(), Health::default());
     for HostCheck { name, result, is_slow } in join_all(names.into_iter().map(check_host)).await {
-        let checked = result.map(|(result, facts)| {
+        let checked = result.map(|(result, record, facts)| {
+            records.insert(name.clone(), record);
             results.insert(name.clone(), result);
             clocks.insert(name.to_string(), Offset(facts.ahead));
             health
@@ -109,7 +113,7 @@ where
         health.hosts.insert(name.to_string(), checked);
     }
     health.advisories.extend(clocks::advisories(&clocks));
-    HostChecks { results, health }
+    HostChecks { results, records, health }
 }
 
 /// Returns advice if nothing can be written to this disk of a host.

@@ -32,6 +32,7 @@ struct Node {
     proxy_unit: String,
     /// The backends as the proxy sees them. Empty if it does not answer.
     backends: BTreeMap<String, Server>,
+    /// The virtual IP in the node's own record, which may be outdated.
     virtual_ip: Option<IpAddr>,
     port: Option<u16>,
     monitor_unit: String,
@@ -47,7 +48,7 @@ pub(crate) fn units(name: &ClusterName) -> Vec<String> {
 
 /// Checks the services of each node, the backends as each proxy sees them, and the holder of the virtual IP.
 pub(crate) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Health {
-    let HostChecks { results: nodes, mut health, .. } =
+    let HostChecks { results: nodes, records, mut health } =
         check_hosts(fleet, name.as_str(), by, async |key, host, applied| {
             let is_local = fleet.is_local(&FleetKey::current(&key));
             check_node(&key, &host, &applied, name, is_local, &fleet.silent_addresses()).await
@@ -62,22 +63,16 @@ pub(crate) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Hea
         health.topology.upstream.extend(node.backends.values().map(|it| it.endpoint));
         health.topology.reached.extend(up().map(|it| it.endpoint.ip()));
     }
-    // Each address counts, because the record of one node may be outdated.
-    let addresses: BTreeSet<_> = nodes.values().filter_map(|node| node.virtual_ip).collect();
-    let mut is_held = addresses.is_empty();
-    for address in addresses {
-        let found = timeout_at(by, holders::check(fleet, &health, name, address)).await;
-        let Ok(found) = found else {
-            is_held = true;
-            continue;
-        };
-        is_held |= !found.holders.is_empty();
+    let virtual_ip = holders::current_virtual_ip(&records.values().collect::<Vec<_>>());
+    if let Some(address) = virtual_ip
+        && let Ok(found) = timeout_at(by, holders::check(fleet, &health, name, address)).await
+    {
+        if found.holders.is_empty() {
+            health.topology.working.clear();
+        }
         health.problems.extend(found.problems);
         let advice = timeout_at(by, reach_holder(fleet, &nodes, address, &found.holders)).await;
         health.advisories.extend(advice.ok().flatten());
-    }
-    if !is_held {
-        health.topology.working.clear();
     }
 
     let units = units(name);
@@ -87,7 +82,11 @@ pub(crate) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Hea
     for (key, node) in &nodes {
         let is_serving =
             !health.problems.iter().any(|it| it.host == key.as_str() && it.fault.is_outage());
-        reliable = reliable.saturating_sub((is_serving && up(node) < backends).into());
+        let lacks_backends = up(node) < backends;
+        let has_former_address = virtual_ip.is_some() && node.virtual_ip != virtual_ip;
+        if is_serving && (lacks_backends || has_former_address) {
+            reliable = reliable.saturating_sub(1);
+        }
         let faults = backend_faults(&node.backends, node.report.as_ref()).into_iter();
         health.problems.extend(faults.map(|it| Problem::new(key.as_str(), &node.proxy_unit, it)));
     }

@@ -10,7 +10,9 @@ use planner::name::ClusterName;
 
 use crate::drivers::health::retry_until;
 use crate::drivers::load_balancer::layout::{is_in_network, keepalived_unit};
+use crate::drivers::records::{LoadBalancerRecord, RecordType as _, ResourceRecords, newest};
 use crate::drivers::seen;
+use crate::engine::record::Record;
 use crate::engine::{Fleet, FleetKey};
 
 /// The time for which a node listens for the machines that answer for the address, in milliseconds. Each plan takes that much longer.
@@ -21,6 +23,14 @@ pub(crate) struct Found {
     /// The checked nodes that hold the address.
     pub(crate) holders: Vec<String>,
     pub(crate) problems: Vec<Problem>,
+}
+
+/// Returns the virtual IP that clients use, given the records of the nodes. A node that has missed a change still records a former one.
+pub(super) fn current_virtual_ip(records: &[&Record]) -> Option<IpAddr> {
+    let current = ResourceRecords::new(records.iter().copied().enumerate()).current();
+    // No record is complete until the creation has finished.
+    let record = current.or_else(|| newest(records))?;
+    LoadBalancerRecord::of(record)?.virtual_ip()
 }
 
 /// Checks the address on the hosts that `health` lists as checked.

@@ -11,11 +11,12 @@ use planner::load_balancer::Files;
 use planner::name::ClusterName;
 use tokio::time::timeout;
 
+use super::holders::current_virtual_ip;
 use crate::drivers::load_balancer::KIND;
 use crate::drivers::load_balancer::observe::proxy_status::answer;
 use crate::drivers::records::{LoadBalancerRecord, RecordType as _};
 use crate::drivers::{Recorded, record_name};
-use crate::engine::record::Claim;
+use crate::engine::record::{Claim, Record};
 use crate::engine::{Fleet, FleetKey, unusable};
 use clients::haproxy::{Server, Status};
 
@@ -43,7 +44,8 @@ pub struct NodeReport {
 
 /// The response of one host.
 struct Reported {
-    holds: bool,
+    record: Option<Record>,
+    addresses: Vec<IpAddr>,
     status: Option<Status>,
 }
 
@@ -62,18 +64,22 @@ pub async fn status(fleet: &Fleet, name: &ClusterName, id: &str, limit: Duration
             Err(HostError::Unreachable { host: host.name().clone(), source })
         })
     });
+    let answers = asked.await;
+    let records: Vec<_> = answers.values().flatten().filter_map(|it| it.record.as_ref()).collect();
+    let virtual_ip = current_virtual_ip(&records);
     let mut report = Report::default();
     let mut best: Option<(bool, Status)> = None;
-    for (key, answer) in asked.await {
+    for (key, answer) in answers {
         let node = match answer {
             Ok(reported) => {
-                if reported.holds {
+                let is_holder = virtual_ip.is_some_and(|it| reported.addresses.contains(&it));
+                if is_holder {
                     report.holder = Some(key.to_string());
                 }
                 let serves = reported.status.is_some();
-                let is_better = best.as_ref().is_none_or(|(holds, _)| reported.holds && !holds);
+                let is_better = best.as_ref().is_none_or(|(holds, _)| is_holder && !holds);
                 if let Some(status) = reported.status.filter(|_| is_better) {
-                    best = Some((reported.holds, status));
+                    best = Some((is_holder, status));
                 }
                 NodeReport { is_reachable: true, serves, trouble: None }
             }
@@ -94,10 +100,9 @@ async fn read_status(
     let (facts, records) = tokio::try_join!(host.facts(FactsRequest::default()), async {
         host.records(&[&records]).await
     })?;
-    let owner = Recorded::of(&records, claim);
-    let has = |it: IpAddr| facts.addresses.iter().any(|own| own.address == it.to_string());
-    let applied = owner.record().and_then(LoadBalancerRecord::of).unwrap_or_default();
-    let (holds, engine) = (applied.virtual_ip().is_some_and(has), applied.engine());
+    let record = Recorded::of(&records, claim).record().cloned();
+    let addresses = facts.addresses.iter().filter_map(|own| own.address.parse().ok()).collect();
+    let engine = record.as_ref().and_then(LoadBalancerRecord::of).unwrap_or_default().engine();
     let status = match Files::new(name, "", false) {
         Ok(files) => match answer(host, engine, &files).await {
             // A change of engine may be in progress.
@@ -107,5 +112,5 @@ async fn read_status(
         Err(_) => None,
     };
     let status = status.map(|it| it.0);
-    Ok(Reported { holds, status })
+    Ok(Reported { record, addresses, status })
 }

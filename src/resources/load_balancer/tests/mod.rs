@@ -3,6 +3,7 @@
 
 mod fault_injection;
 mod refusals;
+mod restored_node;
 
 use planner::load_balancer::Refusal;
 use serde_json::{Value as Json, json};

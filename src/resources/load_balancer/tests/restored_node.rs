@@ -1,0 +1,78 @@
+//! The health of a load balancer after a node was restored from a disk image that predates a change of the virtual IP.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+use testkit::hosts::FakeHost;
+use tfplugin::api::erase_resource;
+
+use super::{LoadBalancer, OnHosts, balancer, nodes_of};
+use crate::drivers::layer::Layer;
+use crate::drivers::load_balancer::{self, fake::Machines};
+use crate::engine::Fleet;
+use crate::engine::record::{FORMAT, Record};
+use crate::provider::inventory::Known;
+use crate::reports::health::soon;
+use crate::tests::fake_engine::Terraform;
+
+const HOSTS: [&str; 2] = ["192.0.2.11", "192.0.2.12"];
+const RECORD: &str = "load_balancer-api";
+const KEEPALIVED: &str = "keepalived-api.service";
+const KEEPALIVED_FILE: &str = "/etc/balancer-api/keepalived.conf";
+
+/// Changes the virtual IP from 192.0.2.100 to 192.0.2.101, and then gives the standby its former record and keepalived file.
+/// Returns the hosts, and the position of the holder among them.
+async fn restore_standby(terraform: &mut Terraform) -> (Arc<Machines>, usize) {
+    let machines = Machines::new(&HOSTS);
+    terraform.apply(&machines, Some(&balancer(&json!({})))).await.unwrap();
+    let images: Vec<FakeHost> = HOSTS.iter().map(|it| machines.host(it).fork()).collect();
+    let moved = balancer(&json!({
+        "virtual_ip": {"address": "192.0.2.101/24", "router_id": 71},
+    }));
+    terraform.apply(&machines, Some(&moved)).await.unwrap();
+
+    let address = "192.0.2.101".parse().unwrap();
+    let holder = HOSTS.iter().position(|it| machines.host(it).has_address(address)).unwrap();
+    let (standby, image) = (machines.host(HOSTS[1 - holder]), &images[1 - holder]);
+    standby.remember(RECORD, FORMAT, str::from_utf8(&image.record(RECORD).unwrap()).unwrap());
+    standby.edit(KEEPALIVED_FILE, &image.file(KEEPALIVED_FILE).unwrap());
+    standby.crash(KEEPALIVED);
+    standby.start(KEEPALIVED);
+    (machines, holder)
+}
+
+/// Opens the load balancer as the command `status` does.
+fn open(terraform: &Terraform, machines: &Arc<Machines>) -> (Layer, Fleet) {
+    let access = json!({"name": "api", "hosts": nodes_of("lb1 lb2")}).try_into().unwrap();
+    let known = Known { resource: "ha_load_balancer".to_owned(), access, ..Known::default() };
+    known.open(&terraform.client(machines)).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn expects_only_virtual_ip_of_current_record() {
+    let mut terraform = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
+    let (machines, holder) = restore_standby(&mut terraform).await;
+    let (layer, fleet) = open(&terraform, &machines);
+    let health = layer.check(&fleet, soon()).await;
+    assert_eq!(health.sentences(), [""; 0]);
+    assert_eq!(health.tolerated_failures, 0, "the restored node cannot take over the new address");
+
+    // The restored node now takes the former address, which no client uses.
+    machines.host(HOSTS[holder]).crash(KEEPALIVED);
+    let health = layer.check(&fleet, soon()).await;
+    let problems = health.sentences();
+    assert!(health.is_down(), "{problems:?}");
+    assert!(
+        problems.iter().any(|it| it.contains("no node holds it (192.0.2.101)")),
+        "{problems:?}"
+    );
+
+    let restored = machines.host(HOSTS[1 - holder]);
+    assert!(restored.has_address("192.0.2.100".parse().unwrap()));
+    let id = Record::parse(FORMAT, &restored.record(RECORD).unwrap()).unwrap().id;
+    let name = "api".parse().unwrap();
+    let report = load_balancer::status(&fleet, &name, &id, Duration::from_secs(10)).await;
+    assert!(report.nodes.values().all(|node| node.serves), "{report:?}");
+    assert_eq!(report.holder, None);
+}
