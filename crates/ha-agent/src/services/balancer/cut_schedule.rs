@@ -2,7 +2,7 @@
 //! another backend. Does no I/O.
 //!
 //! A cut has two steps. First, the monitor marks the backend as down and closes the proxy's sockets to it. That closes nothing without
-//! root or the kernel's support, so the second step sends `shutdown sessions` to HAProxy.
+//! root or the kernel's support, so the second step sends `shutdown sessions` to HAProxy. Nginx has no such command.
 //!
 //! The second step waits for HAProxy's connect timeout. If the command hits a session that is still connecting, HAProxy 3.0 keeps the
 //! client open for ever, without a backend. After the timeout, HAProxy has retried such a session on another backend.
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The minimum time between two cuts of one backend. CutSchedule are repeated, because clients may reconnect to the backend before the proxy
+/// The minimum time between two cuts of one backend. Cuts are repeated, because clients may reconnect to the backend before the proxy
 /// treats it as down.
 const MIN_CUT_INTERVAL: Duration = Duration::from_secs(1);
 

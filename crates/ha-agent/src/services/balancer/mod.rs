@@ -14,9 +14,10 @@
 //!   may have had the same failure or is still recovering (see `proxy::routing`). The monitor then cuts the backend: it closes the proxy's
 //!   connections to it (see `cut_schedule`). A failed check alone cuts nothing, so the clients stay connected if all backends fail.
 //! - The virtual IP has moved to this node. The monitor resets the connections that clients had to the previous holder.
-//! - The virtual IP has moved away. The monitor closes this node's remaining connections after 10 s or more.
+//! - A peer reports that it has the virtual IP. The monitor closes this node's remaining connections after 10 s or more.
 //!
-//! A backend whose host does not reach Kubernetes Services is only withheld: it gets no new connections, but keeps the existing ones.
+//! A backend whose host does not reach Kubernetes Services is only withheld: it keeps its connections, and gets no new ones
+//! while another backend is available.
 
 mod backends;
 mod cut_schedule;

@@ -48,7 +48,7 @@ pub(super) fn accepted_at(local: SocketAddr) -> io::Result<Vec<Connection>> {
 pub(super) fn close_proxy_connections(pid_file: &Path, backend: SocketAddr) -> io::Result<()> {
     let mut all = list(backend.ip(), [0, backend.port()])?;
     all.retain(|it| it.remote == backend && it.user != 0);
-    // The workers of a local host have the user of this process, which may not close sockets.
+    // Only root may close sockets. The monitor runs without root in tests and in the demo.
     if all.is_empty() || !rustix::process::geteuid().is_root() {
         return Ok(());
     }

@@ -140,7 +140,7 @@ fn list_backends(
     let withheld = monitor.withheld();
     let mut backends = api_servers.to_vec();
     backends.sort_by_key(|backend| withheld.contains(backend));
-    // A backend that has left the settings keeps its clients for as long as it passes its checks.
+    // A backend that has left the settings keeps its clients until it falls behind.
     let with_clients = monitor.addresses().filter(|&backend| state.has_clients(backend));
     for backend in endpoint.iter().copied().chain(with_clients) {
         if !backends.contains(&backend) {

@@ -6,7 +6,7 @@
 //! - A check is a linearizable read, so it needs the leader and a quorum.
 //! - A status request is answered by the member alone, so it shows whether that member is slow itself.
 //!
-//! The leader is the cause if all followers answer status requests on time, and either:
+//! The leader is the cause if it has at least two followers, all of them answer status requests on time, and either:
 //!
 //! - the leader answers status requests late, or
 //! - the checks of all followers are stuck, as when only the packets between the leader and its peers are lost.
@@ -146,6 +146,7 @@ impl TransferPolicy {
         if let Some(transfer) = self.last_transfer
             && now - transfer.decided < MIN_TRANSFER_INTERVAL
         {
+            // etcd abandons a transfer after one election timeout, so a decision stands for a while without new evidence.
             let is_same_leader = transfer.old_leader == status.id;
             let should_retry = is_same_leader && now - transfer.decided < RETRY_PERIOD;
             return should_retry.then_some(successor);
@@ -179,7 +180,8 @@ impl TransferPolicy {
     /// Returns the ID of the next leader, provided that there are at least two followers and all of them are healthy.
     ///
     /// A follower whose checks lag behind those of the others is not chosen, because its own link may be the bad one. Of the rest, the
-    /// one with the highest address is chosen. All proxies must agree, because a request for another successor aborts a transfer.
+    /// one with the highest address is chosen. With this fixed order, proxies that see the same
+    /// followers lag choose the same successor. A request for another successor would abort a transfer.
     fn choose_successor(&self, leader: u64, followers: &[SocketAddr], now: Instant) -> Option<u64> {
         if followers.len() < 2 {
             return None;

@@ -1,8 +1,10 @@
 //! The decisions of a proxy: which backend gets a new connection, and which backend loses its connections. Does no I/O.
 //!
 //! A backend is compared with the other backends, not with a timeout. Each check that one backend passes counts as a missed check for every
-//! other backend, until that backend passes a check itself. A backend with enough missed checks has fallen behind, and its connections are
-//! cut. Slow disks, busy cores or an expired certificate affect the checks of all backends alike, so they cut nothing.
+//! other backend whose checks are not paused, until that backend passes a check itself. A backend with enough missed checks has fallen
+//! behind, and its connections are cut.
+//!
+//! Slow disks, busy cores or an expired certificate affect the checks of all backends alike, so they cut nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -67,7 +69,7 @@ struct Backend {
     /// The last time at which this backend had [`MISSES_TO_CUT`] missed checks or more.
     last_behind: Option<Instant>,
     /// True if the last passed check has shown that etcd has lost its leader and elected a new one.
-    has_lost_leader: bool,
+    has_seen_election: bool,
     checks: CheckState,
 }
 
@@ -92,7 +94,7 @@ impl Backend {
             extended_threshold_for: BTreeSet::new(),
             passes_until_preferred: 0,
             last_behind: None,
-            has_lost_leader: false,
+            has_seen_election: false,
             checks: CheckState::Running,
         }
     }
@@ -109,6 +111,7 @@ impl Backend {
         missed >= threshold.saturating_add(grace_checks)
     }
 
+    /// Returns true if the backend had fallen behind a short time ago.
     fn is_recovering(&self) -> bool {
         let (Some(last_behind), Some(last_pass)) = (self.last_behind, self.last_pass) else {
             return false;
@@ -116,10 +119,12 @@ impl Backend {
         last_pass - last_behind < RECOVERY_TIME
     }
 
+    /// Returns true if the backend has failed or missed its last checks, even if that is not enough for a cut.
     fn is_suspect(&self) -> bool {
         self.has_failed || self.missed_checks.values().any(|&missed| missed >= MISSES_TO_SUSPECT)
     }
 
+    /// Returns true if the backend must pass more checks before it is preferred again.
     fn is_on_probation(&self) -> bool {
         self.passes_until_preferred > 0
     }
@@ -136,7 +141,7 @@ impl Backend {
         let gap = self.gap_since_last_pass(now);
         let was_interrupted = gap.is_some_and(|gap| gap >= LEADER_LOSS_GAP + grace_period);
         let is_new_term = self.term.is_some() && term > self.term;
-        self.has_lost_leader = was_interrupted && is_new_term;
+        self.has_seen_election = was_interrupted && is_new_term;
         self.last_pass = Some(now);
         self.term = term;
         self.has_failed = false;
@@ -183,7 +188,7 @@ impl Routing {
         let grace_period = self.grace_period;
         let Some(passing) = self.with_address(address).next() else { return };
         passing.record_pass(term, grace_period, now);
-        let has_lost_leader = passing.has_lost_leader;
+        let has_seen_election = passing.has_seen_election;
 
         for other in &mut self.backends {
             if other.address == address || other.checks == CheckState::Paused {
@@ -192,7 +197,7 @@ impl Routing {
             let missed = other.missed_checks.entry(address).or_default();
             *missed = missed.saturating_add(1);
             // A member that is still in the old term may be the lost leader, so it gets only one more interval.
-            let has_missed_election = has_lost_leader && other.term < term;
+            let has_missed_election = has_seen_election && other.term < term;
             if has_missed_election {
                 *missed = (*missed).max(misses_to_cut - 1);
             }
@@ -237,7 +242,7 @@ impl Routing {
         let mut to_cut = Vec::new();
         for backend in &self.backends {
             let may_have_lost_writes =
-                backend.address == passing.address && backend.has_lost_leader;
+                backend.address == passing.address && backend.has_seen_election;
             if may_have_lost_writes || backend.is_behind(passing, self.grace_checks()) {
                 to_cut.push(backend.address);
             }

@@ -9,8 +9,8 @@
 //! - The holder's VRRP advertisements stop, or keepalived's check script finds the proxy dead. This needs no monitor.
 //! - The holder yields: `yielding` has evidence that a peer serves better. The monitor then puts keepalived into its FAULT state through
 //!   `priority`, and fails its check script through the report. A standby that yields does not take the virtual IP.
-//! - Two nodes have the virtual IP, as after a partition. `priority` makes the one with the clients win. If the keepalived of one is
-//!   frozen, `frozen_keepalived` kills it.
+//! - Two nodes have the virtual IP, as after a partition. `priority` makes the one with the clients win. A frozen keepalived cannot
+//!   release the address, so `frozen_keepalived` kills it on any node as soon as a peer has the virtual IP.
 //!
 //! # What happens to the clients
 //!
@@ -140,7 +140,7 @@ impl Peer {
 
     /// Returns the peer's clients that have lost their connections to this node's takeover, and that were not returned before.
     fn take_clients_to_reset(&self, takeover: Instant) -> Option<Clients> {
-        // While the peer has the virtual IP too, only a list from before the takeover counts.
+        // While the peer has the virtual IP too, a later list may name clients that now use this node.
         let has_released = !self.has_virtual_ip.get();
         let reported = self
             .reported_clients

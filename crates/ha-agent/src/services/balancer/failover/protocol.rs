@@ -4,6 +4,7 @@
 //! JSON body and an HMAC. The HMAC of an answer also covers the poll, which is random, so an old answer is worthless.
 //!
 //! The connection is replaced every second. A new firewall lets established connections pass, and would otherwise go unnoticed.
+//! A passive standby polls other standbys less often, and keeps those connections longer (see `polling`).
 //!
 //! A removed node that comes back still has the key, and is answered too. No node polls it in return, so it yields the virtual IP.
 #![expect(clippy::disallowed_methods, reason = "listens on a port")]

@@ -25,7 +25,7 @@ const ANSWERS_TO_UNREACHABLE: u8 = 10;
 const ISOLATION_THRESHOLD: Duration = Duration::from_secs(3);
 
 /// The longest time for which the backends may still seem to work after a network failure has silenced the peers.
-const SAME_CAUSE_WINDOW: Duration = Duration::from_secs(5);
+const BACKEND_FAILURE_DELAY: Duration = Duration::from_secs(5);
 
 /// The evidence that makes a node yield.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,6 +165,7 @@ impl YieldPolicy {
             self.nodes.record_pass(self.own_address, None, now);
             return;
         }
+        // A node yields by the rule by which a backend is cut.
         let has_fallen_behind = self.nodes.backends_to_cut(address).contains(&self.own_address);
         if has_fallen_behind {
             self.evidence = Some(Evidence { reason: Reason::NoBackend, time: now });
@@ -219,7 +220,7 @@ impl YieldPolicy {
         }
         // Peers that fell silent long before the backends did may simply be dead.
         let last_working_peer = self.peers.values().filter_map(|peer| peer.could_serve_at).max();
-        last_working_peer.is_some_and(|time| last_had_backend <= time + SAME_CAUSE_WINDOW)
+        last_working_peer.is_some_and(|time| last_had_backend <= time + BACKEND_FAILURE_DELAY)
     }
 }
 
