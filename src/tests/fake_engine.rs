@@ -328,7 +328,7 @@ impl Terraform {
 }
 
 /// Returns a context whose deadline allows for the paused clock, which runs ahead of the system clock.
-fn context() -> Context {
+pub(crate) fn context() -> Context {
     cancellable(CancellationToken::new())
 }
 

@@ -13,6 +13,7 @@ use super::cluster::{Cluster, Part};
 use crate::drivers::control_plane::probe::{ReadyServer, ready_server};
 use crate::drivers::etcd::probe::Member;
 use crate::drivers::load_balancer::probe::{Proxy, proxy};
+use crate::drivers::records::ResourceRecords;
 use crate::drivers::{marks, seen};
 use crate::engine::{FleetKey, by_spelling, chain};
 
@@ -43,7 +44,7 @@ enum Service {
     Unknown,
     Member(Box<Member>),
     ApiServer(ReadyServer),
-    Proxy(Proxy),
+    Proxy(Box<Proxy>),
 }
 
 impl View {
@@ -79,7 +80,7 @@ impl View {
     /// Lists the proxies that have a backend to send clients to.
     fn working_proxies(&self) -> impl Iterator<Item = &Proxy> {
         self.all_services().filter_map(|service| match service {
-            Service::Proxy(proxy) if !proxy.up.is_empty() => Some(proxy),
+            Service::Proxy(proxy) if !proxy.up.is_empty() => Some(&**proxy),
             _ => None,
         })
     }
@@ -101,10 +102,7 @@ impl View {
                 Service::Unknown => false,
                 Service::Member(member) => !corrupt.contains(&member.id()),
                 Service::ApiServer(server) => !self.is_avoided(server.address),
-                Service::Proxy(proxy) => {
-                    proxy.can_take_over
-                        && (!proxy.up.is_empty() || self.working_proxies().next().is_none())
-                }
+                Service::Proxy(proxy) => self.can_serve_clients(position, proxy),
             };
             layer.serving.insert(key.clone());
             if let Service::ApiServer(ReadyServer { undecryptable: Some(secret), .. }) = service {
@@ -120,6 +118,18 @@ impl View {
             }
         }
         layer
+    }
+
+    /// Returns true if the load balancer at this position could move its clients to this node.
+    fn can_serve_clients(&self, layer: usize, proxy: &Proxy) -> bool {
+        let records = self.services(layer).filter_map(|(key, service)| match service {
+            Service::Proxy(proxy) => Some((key, proxy.record.as_ref()?)),
+            _ => None,
+        });
+        let current = ResourceRecords::new(records).current();
+        let has_current_address = current.is_none_or(|it| proxy.has_virtual_ip_of(it));
+        let lacks_backends = proxy.up.is_empty() && self.working_proxies().next().is_some();
+        proxy.can_take_over && has_current_address && !lacks_backends
     }
 
     /// Returns true if a working load balancer still sends no clients to this API server.
@@ -221,7 +231,7 @@ async fn ask_service(
     Ok(match role {
         Role::Etcd => Member::ask(host, name).await?.map(Box::new).map(Service::Member),
         Role::ControlPlane => ready_server(host, name).await?.map(Service::ApiServer),
-        Role::LoadBalancer => proxy(host, name).await?.map(Service::Proxy),
+        Role::LoadBalancer => proxy(host, name).await?.map(Box::new).map(Service::Proxy),
     })
 }
 

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use planner::node_pool::eviction::DrainPolicy;
+use planner::operation::Role;
 use serde_json::json;
 use testkit::hosts::FakeHost;
 use tfplugin::api::erase_resource;
@@ -10,11 +12,13 @@ use tfplugin::api::erase_resource;
 use super::{LoadBalancer, OnHosts, balancer, nodes_of};
 use crate::drivers::layer::Layer;
 use crate::drivers::load_balancer::{self, fake::Machines};
-use crate::engine::Fleet;
+use crate::drivers::operation::{Cluster, Operation, perform};
 use crate::engine::record::{FORMAT, Record};
+use crate::engine::{ApprovedChanges, Fleet, chain};
 use crate::provider::inventory::Known;
+use crate::reports::explain::run;
 use crate::reports::health::soon;
-use crate::tests::fake_engine::Terraform;
+use crate::tests::fake_engine::{Terraform, context};
 
 const HOSTS: [&str; 2] = ["192.0.2.11", "192.0.2.12"];
 const RECORD: &str = "load_balancer-api";
@@ -75,4 +79,23 @@ async fn expects_only_virtual_ip_of_current_record() {
     let report = load_balancer::status(&fleet, &name, &id, Duration::from_secs(10)).await;
     assert!(report.nodes.values().all(|node| node.serves), "{report:?}");
     assert_eq!(report.holder, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn refuses_to_leave_clients_to_restored_node() {
+    let mut terraform = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
+    let (machines, holder) = restore_standby(&mut terraform).await;
+    // Without this wait, keepalived would be too young to take over.
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let (_, fleet) = open(&terraform, &machines);
+    let mut cluster = Cluster::new(terraform.client(&machines).hosts);
+    cluster.add_layer(Role::LoadBalancer, "api".parse().unwrap(), &fleet);
+    let suspend = async |position: usize| {
+        let host = format!("lb{}", position + 1);
+        let operation = Operation::Suspend { host, drain: DrainPolicy::default() };
+        perform(&cluster, &operation, run(&context(), ApprovedChanges::default())).await.stopped
+    };
+    let refusal = chain(&suspend(holder).await.unwrap());
+    assert!(refusal.contains("would have 0 of the 1 working hosts"), "{refusal}");
+    assert!(suspend(1 - holder).await.is_none());
 }
