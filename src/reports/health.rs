@@ -117,7 +117,7 @@ fn omit_reported_hosts(health: &mut Health, reported: &ReportedFacts) {
 
 /// Says when the warnings of a refresh were true. Terraform prints them at the end of an apply, which may have repaired their causes.
 pub(crate) fn dated(warnings: Diagnostics) -> Diagnostics {
-    let when = "This was found before any change of this run. After an apply, `terraform-provider-ha status` shows what remains.";
+    let when = "The refresh found this with the settings of the last apply, so an edit that you have made since may already deal with it. `terraform-provider-ha status` shows the present state.";
     warnings.into_iter().map(|it| it.hint(when)).collect()
 }
 

@@ -352,7 +352,7 @@ mod soak {
         // The snapshot is from before the rotation, so its Secret needs kubeadm's key again.
         it.cluster.kubectl("delete secret old");
         it.add(&RESTORE.replace("generation = 1", "generation = 2"));
-        it.at.apply_until_clean().never_prints("has the key for these Secrets");
+        it.at.apply_until_clean().never_prints("the key for these Secrets");
         it.has_old_secret(7, "secretbox:v1:k2");
 
         // A reinstalled machine and the new hosts join pools, and use kubeadm's add-ons.

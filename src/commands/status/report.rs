@@ -266,11 +266,8 @@ impl CauseStatus {
     fn lines(&self) -> Vec<String> {
         let details = self.details.iter().map(|it| format!("  {it}"));
         let effects = self.effects.iter().map(|it| format!("  Effect: {it}"));
-        once(format!("Cause: {}", self.title))
-            .chain(details)
-            .chain(effects)
-            .chain([format!("  What to do: {}", self.action)])
-            .collect()
+        let action = (!self.action.is_empty()).then(|| format!("  What to do: {}", self.action));
+        once(format!("Cause: {}", self.title)).chain(details).chain(effects).chain(action).collect()
     }
 }
 

@@ -66,6 +66,19 @@ async fn gives_standing_advice_only_for_create() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn names_steps_after_key_rotation() {
+    let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
+    let mut config = with_own_bundle();
+    engine.apply(&machines, Some(&config)).await.unwrap();
+    for (key, leaves_tokens) in [("encryption_key", false), ("service_account_key", true)] {
+        config["rotations"] = json!({ key: 2 });
+        let warnings = engine.plan_warnings(&machines, &config).await;
+        assert!(warnings.contains("Copy `recovery_bundle`"), "{warnings}");
+        assert_eq!(warnings.contains("trust_previous_service_account_key"), leaves_tokens);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn plans_clean_up_of_lost_host_only_if_it_answers() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
     engine.apply(&machines, Some(&plain("a1 b2 c3"))).await.unwrap();

@@ -67,6 +67,7 @@ fn problems() -> Vec<Problem> {
                 Evidence::MissedChange,
             ),
         ),
+        ("nginx", failed("any backend", "10.0.0.1:6443: no answer in time", Evidence::LateAnswer)),
         (
             "kube-scheduler",
             failed(

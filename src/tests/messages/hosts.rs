@@ -242,6 +242,7 @@ pub(super) fn warnings() -> Vec<String> {
         all.chain(control_plane::tests::postponements())
             .chain(control_plane::tests::postponed_work())
             .chain(control_plane::tests::renewal_warning(true, false))
+            .chain(control_plane::tests::rotation_warning())
             .chain(control_plane::tests::upgrade_diagnostics()),
     )
 }

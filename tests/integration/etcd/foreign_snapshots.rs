@@ -203,7 +203,7 @@ mod soak {
         }
 
         cluster.spec(&from_file(1, "secrets.db", "allow_unreadable_secrets = true"), None);
-        cluster.apply().prints("Secrets in the snapshot cannot be decrypted");
+        cluster.apply().prints("Secrets in the snapshot need a key from the recovery bundle");
         cluster.plan_is_empty();
         assert_eq!(cluster.get("fruit"), "apple");
         cluster.destroy();

@@ -249,8 +249,9 @@ fn remove_runc(cluster: &Cluster<'_>) {
 /// Powers off a host with an etcd member and an API server.
 fn cut_power(cluster: &Cluster<'_>) {
     cluster.on.lab.cut_power(number("a"));
-    let plan = cluster.reports("etcd cluster \"prod\": a ");
-    assert_eq!(plan.warnings().len(), 1, "{}", plan.text);
+    let plan = cluster.reports("etcd cluster \"prod\": a ").prints("Check block assertion failed");
+    // The other warning comes from the `check` block of the configuration.
+    assert_eq!(plan.warnings().len(), 2, "{}", plan.text);
     cluster.status().fails().prints("etcd cluster prod: DEGRADED, tolerates no failed host");
     cluster.on.lab.start(number("a"));
     cluster.becomes_clean();

@@ -7,6 +7,8 @@ pub enum Evidence {
     NoAnswer,
     /// The other machine has refused the connection.
     Refused,
+    /// The health check got no answer in time. The network may lose its packets, or the server may be slow.
+    LateAnswer,
     /// The name of the server has no address.
     UnknownName,
     /// The connection works, but the answer fails the health check.
@@ -28,6 +30,8 @@ impl Evidence {
             Self::NoAnswer
         } else if has(&["l6rsp", "l7rsp", "l7sts", "status ", "certificate"]) {
             Self::FailedCheck
+        } else if has(&["l6tout", "l7tout", "no answer in time"]) {
+            Self::LateAnswer
         } else {
             Self::Unexplained
         }
@@ -36,7 +40,7 @@ impl Evidence {
     /// Returns true if packets may not get through.
     pub fn points_at_network(self) -> bool {
         match self {
-            Self::NoAnswer | Self::Refused => true,
+            Self::NoAnswer | Self::Refused | Self::LateAnswer => true,
             Self::UnknownName | Self::FailedCheck | Self::MissedChange | Self::Unexplained => false,
         }
     }
@@ -49,6 +53,7 @@ impl Evidence {
                 "If the other machine runs, check the firewall and the routes on both sides, {firewall}. The service reconnects without an apply."
             ),
             Self::Refused => format!("Check that the other service runs and listens at that address. If it does, look for a firewall rule that rejects the connection, {firewall}."),
+            Self::LateAnswer => format!("Check whether the other service is slow on its own host too. If it is not, check the firewall and the routes on both sides, {firewall}."),
             Self::UnknownName => "Check the DNS record of that name, and the name servers of the host.".to_owned(),
             Self::FailedCheck => "The connection works. Run `terraform plan`, which shows whether an interrupted apply has left other settings for the health check. Otherwise the log of the API server has the cause.".to_owned(),
             Self::MissedChange => "This host has missed a change of the configuration, so it may use a previous address. Run `terraform apply`.".to_owned(),
@@ -74,7 +79,8 @@ mod tests {
                 "DOWN; invalid peer certificate: certificate not valid for name",
                 Evidence::FailedCheck,
             ),
-            ("L7TOUT", Evidence::Unexplained),
+            ("L7TOUT", Evidence::LateAnswer),
+            ("DOWN; no answer in time", Evidence::LateAnswer),
             ("DOWN", Evidence::Unexplained),
         ] {
             let evidence = Evidence::of_health_check(result);

@@ -21,7 +21,7 @@ pub(super) const HOLDS_API_SERVERS: &str =
     "The restore used the snapshot from before an upgrade of Kubernetes";
 pub(super) const LATEST: &str = "The restore chose the newest verified snapshot";
 pub(super) const SKIPPED: &str = "The restore skipped a damaged snapshot";
-pub(super) const UNREADABLE: &str = "Secrets in the snapshot cannot be decrypted";
+pub(super) const UNREADABLE: &str = "Secrets in the snapshot need a key from the recovery bundle";
 pub(super) const UNCERTAIN_KEYS: &str = "The keys of the Secrets in the snapshot cannot be checked";
 pub(super) const UNENCRYPTED: &str = "Secrets in the snapshot are not encrypted";
 

@@ -101,7 +101,7 @@ impl Restore<'_, '_> {
     fn warn_of_unreadable(&mut self, secrets: &Secrets) {
         if !secrets.unreadable.is_empty() {
             let line = format!(
-                "No control plane that is recorded on the etcd hosts has the key for these Secrets: {}. API servers can read them only if `recover_from` of `ha_control_plane` brings that key",
+                "When etcd was restored, no control plane that is recorded on its hosts had the key for these Secrets: {}. API servers can read them only once `recover_from` of `ha_control_plane` has brought that key. `terraform-provider-ha status` names a Secret that they cannot decrypt",
                 secrets.unreadable.join(", ")
             );
             self.notify(UNREADABLE, vec![line]);

@@ -237,7 +237,8 @@ fn backend_faults(backends: &BTreeMap<String, Server>, report: Option<&Report>) 
         let state = if it.last_check.is_empty() { &it.state } else { &it.last_check };
         let error = match report.and_then(|report| report.results.get(&it.endpoint)) {
             Some(CheckResult::Failed(error)) => format!("; {error}"),
-            Some(CheckResult::Passed | CheckResult::Late) | None => String::new(),
+            Some(CheckResult::Late) => "; no answer in time".to_owned(),
+            Some(CheckResult::Passed) | None => String::new(),
         };
         format!("{}: {}{error}", it.endpoint, state.trim_start_matches("* "))
     };

@@ -187,14 +187,12 @@ fn judge_backends(report: &formats::balancer::Report, up: &[SocketAddr]) -> Outc
         return Outcome::Passed;
     }
     let error = |(backend, result): (&SocketAddr, &CheckResult)| match result {
-        CheckResult::Failed(error) => Some(format!("{backend} ({error})")),
+        CheckResult::Failed(error) => Some((*backend, error.clone())),
         CheckResult::Passed | CheckResult::Late => None,
     };
     let errors: Vec<_> = report.results.iter().filter_map(error).collect();
-    let cause = format!("the health check fails for {}", List(&errors));
-    match errors.len() {
-        0 => no_results(),
-        failed if failed < report.results.len() => Outcome::Slow(cause),
-        _ => Outcome::Error(cause),
-    }
+    let Some((first, error)) = errors.first() else { return no_results() };
+    let failed: Vec<_> = errors.iter().map(|(backend, _)| backend).collect();
+    let cause = format!("the health check fails for {}. For {first}: {error}", List(&failed));
+    if failed.len() < report.results.len() { Outcome::Slow(cause) } else { Outcome::Error(cause) }
 }

@@ -175,6 +175,7 @@ fn check_settings(
             .filter(|_| prior.and_then(recovery::no_recipients).is_none()),
     );
     found.extend(without_renewal(prior, planned));
+    found.extend(prior.and_then(|prior| recovery::after_rotation(prior, planned)));
     found.extend(upgrade::warnings(prior, planned));
     found
 }

@@ -252,6 +252,25 @@ pub(crate) fn no_recipients(planned: &ControlPlaneModel) -> Option<Diagnostic> {
     })
 }
 
+/// Names the work that a rotation of keys leaves to the user.
+pub(crate) fn after_rotation(
+    prior: &ControlPlaneModel,
+    planned: &ControlPlaneModel,
+) -> Option<Diagnostic> {
+    let (before, after) = (generations(prior)?, generations(planned)?);
+    let has_new_signing_key = before.service_account_key < after.service_account_key;
+    let has_new_key = has_new_signing_key || before.encryption_key < after.encryption_key;
+    let mut tasks = Vec::new();
+    if has_new_key && !recipients(planned).is_empty() {
+        tasks.push("Copy `recovery_bundle` to a safe place again, because an older copy lacks the new keys.");
+    }
+    if has_new_signing_key {
+        tasks.push("Tokens of the previous service account key stay valid. To end that, wait a day, set `trust_previous_service_account_key = false`, and apply.");
+    }
+    let warning = Diagnostic::warning("Your steps after the key rotation", tasks.join("\n\n"));
+    (!tasks.is_empty()).then(|| warning.at(Path::root("rotations")))
+}
+
 #[cfg(test)]
 mod tests {
     use formats::recovery::{Bundle, Share, seal};

@@ -144,6 +144,16 @@ pub(crate) fn upgrade_diagnostics() -> Vec<Diagnostic> {
     found.chain([upgrade::no_way_back(36), upgrade::other_snapshot(36)]).collect()
 }
 
+/// Returns the warning of a plan that rotates the service account key.
+pub(crate) fn rotation_warning() -> Option<Diagnostic> {
+    let recipients = json!([RECIPIENT]);
+    let [before, after] = [1, 2].map(|generation| {
+        let rotations = json!({"service_account_key": generation});
+        applied(&json!({"rotations": rotations, "recovery_recipients": recipients})).0
+    });
+    plan::recovery::after_rotation(&before, &after)
+}
+
 /// Returns the warning of a plan that changes `auto_renew` like this.
 pub(crate) fn renewal_warning(before: bool, after: bool) -> Option<Diagnostic> {
     let [before, after] =

@@ -83,7 +83,8 @@ impl Describes for EtcdBackup {
 impl Converges for EtcdBackup {
     type RunConfig = RunConfig;
     type HostLayout = HostLayout;
-    type Extra = ();
+    /// The snapshot directory, if this run sets or changes it.
+    type Extra = Option<String>;
     type Observed = Observed;
     type HostObservation = HostObservation;
 
@@ -107,7 +108,7 @@ impl Converges for EtcdBackup {
         prior: Option<&EtcdBackupModel>,
         private: &PrivateState,
         id: &str,
-    ) -> Result<RunInputs<RunConfig, HostLayout>, Unresolved> {
+    ) -> Result<InputsOf<Self>, Unresolved> {
         // The plan skips this check while the cluster is unknown.
         if let Some(error) = cluster_change_error(prior, wanted) {
             return Err(Unresolved::Invalid(error));
@@ -142,7 +143,9 @@ impl Converges for EtcdBackup {
                 })
             },
         )?;
-        Ok(RunInputs { run_config, layouts, targets, locations, extra: () })
+        let is_changed = before.is_none_or(|before| before.directory != wanted.directory);
+        let extra = if is_changed { wanted.directory.known().cloned() } else { None };
+        Ok(RunInputs { run_config, layouts, targets, locations, extra })
     }
 
     fn owner(run_config: &RunConfig) -> &OwnedResource {
@@ -150,13 +153,9 @@ impl Converges for EtcdBackup {
     }
 
     async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
-        let Job { run_config, layouts, destroyed, run, trial, .. } = job;
+        let Job { run_config, layouts, extra: new_directory, destroyed, run, trial, .. } = job;
         let destroyed = destroyed.map(spec::leave);
         let every_member = run_config.every_member;
-        let new_directory = match &run_config.into {
-            Destination::Directory(path) if run_config.needs_snapshot => Some(path.clone()),
-            Destination::Directory(_) | Destination::Store(_) => None,
-        };
         let is_leaving = destroyed.is_some();
         let mut world = Backups::new(fleet, run_config, layouts, destroyed);
         let converged = converge_on_trial(&mut world, run, trial).await;

@@ -20,28 +20,28 @@ impl Machine {
         let all: BTreeSet<_> = groups.iter().flat_map(|it| &it.hosts).collect();
         let hosts = List(&Vec::from_iter(&all)).to_string();
         let replace = format!(
-            "If a machine is gone for good, the way out is an apply in which its entry is replaced or removed, and {} is set.",
+            "If a machine is gone for good, an apply drops it once its entry is replaced or removed and {} is set.",
             lost_hosts(all.iter().copied())
         );
         let (verdict, action) = match self {
             Self::Down if all.len() == 1 => (
                 ": the host is down or cut off",
-                format!("Start the machine, or repair its network. {replace}"),
+                format!(
+                    "If the machine is to stay in the cluster, start it or repair its network. {replace}"
+                ),
             ),
             Self::Down => (
                 ": the hosts are down or cut off",
-                format!("Start the machines, or repair their network. {replace}"),
-            ),
-            Self::Running => (
-                "",
                 format!(
-                    "Correct the problem above. Connections still reach {hosts}, so no machine has to be replaced."
+                    "If the machines are to stay in the cluster, start them or repair their network. {replace}"
                 ),
             ),
-            Self::Unknown if groups.iter().all(|it| it.reason.is_silent) => {
-                ("", format!("Correct the problem above. {replace}"))
+            Self::Running => {
+                ("", format!("Connections still reach {hosts}, so no machine has to be replaced."))
             }
-            Self::Unknown => ("", "Correct the problem above.".to_owned()),
+            Self::Unknown if groups.iter().all(|it| it.reason.is_silent) => ("", replace),
+            // The error of the connection has its own advice.
+            Self::Unknown => ("", String::new()),
         };
         let details = match groups {
             [only] => vec![only.reason.to_string()],

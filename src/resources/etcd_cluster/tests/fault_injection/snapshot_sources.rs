@@ -132,7 +132,9 @@ async fn refuses_unfit_snapshot_until_allowed() {
     machines.host(HOSTS[0]).edit("/srv/db", data.as_bytes());
     let allowed = json!({"allow_missing_checksum": true, "allow_unreadable_secrets": true});
     terraform.apply(&machines, Some(&restore(&edited(source, &allowed)))).await.unwrap();
-    assert!(terraform.warnings.contains("Secrets in the snapshot cannot be decrypted"));
+    assert!(
+        terraform.warnings.contains("Secrets in the snapshot need a key from the recovery bundle")
+    );
     assert!(!offers_adoption(&machines));
 }
 
