@@ -1,7 +1,7 @@
 //! Changes that stop a serving proxy, while another node serves in its place. A higher open-file limit needs a restart, and a new engine
 //! needs the old engine's port.
 
-use super::await_holder;
+use super::await_handover;
 use crate::Next;
 use crate::load_balancer::desired::Desired;
 use crate::load_balancer::desired::engine::Engine;
@@ -40,7 +40,7 @@ pub(crate) fn interrupt(
         });
     }
     if others().any(Facts::runs_keepalived) && !observed.is_held() {
-        return await_holder(desired, observed, "another node");
+        return await_handover(desired, observed).unwrap_or(Next::Act(step));
     }
     Next::Act(step)
 }

@@ -6,7 +6,7 @@ mod virtual_ip;
 
 use std::collections::BTreeMap;
 
-pub(super) use self::virtual_ip::await_holder;
+pub(super) use self::virtual_ip::await_handover;
 use super::desired::{Desired, Install};
 use super::observed::{Facts, Node, Observed, Process};
 use super::refusal::Refusal;
@@ -143,8 +143,11 @@ fn remove_former(desired: &Desired, observed: &Observed) -> PhaseResult {
     }
     let has_candidate = observed.seen().any(|(_, facts)| facts.runs_keepalived());
     let is_address_moving = desired.virtual_ip.is_some() && has_candidate && !observed.is_held();
-    if is_address_moving && former.serves() {
-        return Some(await_holder(desired, observed, "another node"));
+    if is_address_moving
+        && former.serves()
+        && let Some(next) = await_handover(desired, observed)
+    {
+        return Some(next);
     }
     Some(Next::Act(Step::Decommission { host: key.clone() }))
 }

@@ -89,16 +89,27 @@ pub(super) fn converge(desired: &Desired, observed: &Observed) -> PhaseResult {
         return Some(Next::Act(Step::StartKeepalived { host: key.clone() }));
     }
     let is_held = observed.seen().any(|(_, facts)| facts.holds);
-    let has_unreachable = observed.nodes.values().any(|node| node.seen().is_none());
-    (!is_held && !has_unreachable).then(|| await_holder(desired, observed, "a node"))
+    (!is_held && !has_unreachable(observed)).then(|| await_holder(desired, observed, "a node"))
+}
+
+fn has_unreachable(observed: &Observed) -> bool {
+    observed.nodes.values().any(|node| node.seen().is_none())
+}
+
+/// Like [`await_holder`], after a node has released the virtual IP. Does not wait if an unreachable node may have taken the address,
+/// because no other node would then ever hold it.
+pub(crate) fn await_handover(
+    desired: &Desired,
+    observed: &Observed,
+) -> Option<Next<Step, Refusal>> {
+    match await_holder(desired, observed, "another node") {
+        Next::Wait(_) if has_unreachable(observed) => None,
+        next => Some(next),
+    }
 }
 
 /// Waits for a node to take the virtual IP, or refuses if keepalived reports a fault on every node where it runs.
-pub(crate) fn await_holder(
-    desired: &Desired,
-    observed: &Observed,
-    who: &str,
-) -> Next<Step, Refusal> {
+fn await_holder(desired: &Desired, observed: &Observed, who: &str) -> Next<Step, Refusal> {
     let candidates = keys_where(observed.seen(), Facts::runs_keepalived);
     if candidates.iter().all(|key| observed.faults.contains_key(key)) {
         return Next::Refuse(Refusal::NoHolder {

@@ -183,6 +183,11 @@ fn removes_node_after_failover() {
     );
     check(
         &it,
+        "lb1 unreachable; lb2 healthy; lb3 leaving, keepalived stopped",
+        "remove the load balancer from lb3",
+    );
+    check(
+        &it,
         "lb1 holder; lb2 healthy; lb3 leaving, keepalived stopped",
         "remove the load balancer from lb3",
     );
