@@ -235,7 +235,7 @@ fn becomes_root_with_sudo() {
     lab.ssh(0, "rm /etc/sudoers.d/log");
     works(&with("opspw", Some(PASSWORD)));
     fails(&with("opspw", Some(WRONG)), false, "sudo does not accept `sudo_password`");
-    let printed = fails(&with("opspw", None), false, "or set `sudo_password`: ");
+    let printed = fails(&with("opspw", None), false, "only from HA_SUDO_PASSWORD: ");
     assert!(printed.contains("password is required"), "{printed}");
     // A shell trace prints sudo's command line, which contains the prompt.
     let bashrc = lab.hosts[0].root().join("home/opspw/.bashrc");
