@@ -8,8 +8,7 @@ use planner::name::ClusterName;
 use planner::operation::Role;
 
 use super::cluster::{Cluster, Part};
-use crate::drivers::records::{AnyRecord, resource_records, role_of};
-use crate::drivers::seen;
+use crate::drivers::records::{AnyRecord, read_all, role_of};
 use crate::engine::{FleetKey, by_spelling};
 
 /// The facts from the records that are not part of a [`Cluster`].
@@ -27,21 +26,20 @@ pub struct Discovered {
 /// record lists it. The current record alone would not do, because it lacks the hosts that a failed apply has added.
 pub async fn discover(cluster: &mut Cluster, addresses: &BTreeMap<String, String>) -> Discovered {
     let keys = addresses.keys().map(FleetKey::from).collect();
-    let answers = cluster.readers.observe_some(&keys, async |_, host| host.records(&[]).await);
-    let records = by_spelling(seen(answers.await));
+    let records = by_spelling(read_all(&cluster.readers, &keys).await);
     let mut unreachable = addresses.clone();
     unreachable.retain(|key, _| !records.contains_key(key));
 
     let mut found = Discovered::default();
     let mut layers: BTreeMap<(Role, ClusterName), BTreeSet<String>> = BTreeMap::new();
     for (key, stored) in &records {
-        for record in resource_records(stored) {
+        for record in stored {
             let (Some(role), Ok(name)) = (role_of(&record.kind), record.name.parse()) else {
                 continue;
             };
             let hosts = layers.entry((role, name)).or_default();
             hosts.insert(key.clone());
-            let Some(applied) = AnyRecord::of(&record) else { continue };
+            let Some(applied) = AnyRecord::of(record) else { continue };
             if let AnyRecord::Etcd(etcd) = &applied {
                 let generation = Some(etcd.restore_generation());
                 found.restore_generation = found.restore_generation.max(generation);

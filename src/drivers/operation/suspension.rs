@@ -24,7 +24,7 @@ use super::seen_host::SeenHost;
 use super::view::View;
 use super::{Cluster, units, unobserved};
 use crate::drivers::marks::{self, About};
-use crate::drivers::records::resource_records;
+use crate::drivers::records::read_all;
 use crate::drivers::seen;
 use crate::engine::record::Record;
 use crate::engine::{Fleet, FleetKey, Run, World, by_spelling, most_severe};
@@ -125,9 +125,7 @@ impl<'a> Suspension<'a> {
     async fn records_of_others(&self, view: &View) -> Vec<Record> {
         let is_other = |key: &&String| self.hosts.iter().all(|it| it.host != **key);
         let keys = view.hosts.keys().filter(is_other).map(FleetKey::from).collect();
-        let answers =
-            self.cluster.readers.observe_some(&keys, async |_, host| host.records(&[]).await);
-        seen(answers.await).values().flat_map(|stored| resource_records(stored)).collect()
+        read_all(&self.cluster.readers, &keys).await.into_values().flatten().collect()
     }
 
     /// Returns the hosts that answer and keep a mark about `key`, or should.

@@ -1,4 +1,4 @@
-//! The types of the hosts' records, and the choice of a resource's current record (ADR 0037).
+//! The types of the hosts' records, how they are read, and the choice of a resource's current record (ADR 0037).
 //!
 //! Each resource has one type, with the attributes that are read without a Terraform state. An attribute that a release did not
 //! write is `None` or empty. The types only read: a [`Record`] keeps its stored JSON, so attributes of other releases are never lost.
@@ -8,6 +8,7 @@ mod backup;
 mod control_plane;
 mod current;
 mod etcd;
+mod fleet;
 mod load_balancer;
 mod node_pool;
 #[cfg(test)]
@@ -24,6 +25,7 @@ pub use self::control_plane::ControlPlaneRecord;
 pub(super) use self::current::is_same;
 pub use self::current::{HostRecord, ResourceRecords, differs, is_short, newest};
 pub use self::etcd::EtcdRecord;
+pub use self::fleet::{ask_with_grace, read_all, read_complete, read_current};
 pub use self::load_balancer::LoadBalancerRecord;
 pub use self::node_pool::NodePoolRecord;
 use crate::engine::record::Record;

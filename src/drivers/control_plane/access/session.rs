@@ -10,11 +10,11 @@ use planner::kubernetes::Status;
 use planner::node_pool::ClusterSettings;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OnceCell};
 
 use crate::drivers::control_plane::{ADMINISTRATORS, Access, KIND, issue};
-use crate::drivers::recorded;
-use crate::drivers::records::{ControlPlaneRecord, RecordType as _};
+use crate::drivers::records::{ControlPlaneRecord, RecordType as _, read_current};
+use crate::engine::record::Record;
 use crate::engine::{AllFailed, Fleet, causes, chain};
 
 /// The lifetime of a connection's client certificate. Its private key stays in this process.
@@ -33,28 +33,25 @@ pub struct Session {
     pub fleet: Fleet,
     endpoint: String,
     api: Mutex<Option<Api>>,
+    /// The current record of the control plane. It is read once, because a dead host delays each read.
+    record: OnceCell<Record>,
 }
 
 impl Session {
     /// Creates a session without connecting.
     pub fn new(called: HostName, access: Access, fleet: Fleet, endpoint: String) -> Self {
-        Self { called, access, fleet, endpoint, api: Mutex::default() }
+        Self { called, access, fleet, endpoint, api: Mutex::default(), record: OnceCell::new() }
     }
 
     /// Returns the settings of the control plane's last apply, and whether its hosts approve kubelet certificates.
     pub(crate) async fn settings(&self) -> Result<(ClusterSettings, bool), HostError> {
         let name = self.access.name.as_str();
-        let read = self.fleet.first(async |_, host| {
-            recorded(&host, KIND, name).await.map_err(|it| HostError::Unreachable {
-                host: host.name().clone(),
-                source: it.into(),
-            })
-        });
+        let read = self.record.get_or_try_init(|| read_current(&self.fleet, KIND, name));
         let record = read.await.map_err(|it| HostError::Unreachable {
             host: self.called.clone(),
             source: AllFailed(it).into(),
         })?;
-        let applied = ControlPlaneRecord::of(&record).ok_or_else(|| {
+        let applied = ControlPlaneRecord::of(record).ok_or_else(|| {
             self.failed("parse the recorded settings", "an attribute has the wrong type".to_owned())
         })?;
         let ranges = |list: &[String]| list.iter().filter_map(|it| it.parse().ok()).collect();

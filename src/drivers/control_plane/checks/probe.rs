@@ -17,7 +17,8 @@ use crate::drivers::control_plane::layout::api_server_unit;
 use crate::drivers::control_plane::observe::cluster::{holders, undecryptable_secret};
 use crate::drivers::control_plane::observe::readiness::{Server, open_if_ready};
 use crate::drivers::control_plane::{Access, KIND, Session, discover};
-use crate::drivers::{recorded, seen};
+use crate::drivers::records::read_current;
+use crate::drivers::seen;
 use crate::engine::{Fleet, FleetKey};
 
 /// The time limit for the questions to an API server.
@@ -79,9 +80,7 @@ pub(crate) async fn session(
         servers.into_iter().filter_map(|(key, server)| Some((key, server?.at))).collect();
     targets.retain(|key, _| nodes.contains_key(key));
     let fleet = Fleet::new(Arc::clone(hosts), targets, "");
-    let records =
-        fleet.observe(async |_, host| Ok(recorded(&host, KIND, name.as_str()).await.ok())).await;
-    let id = seen(records).into_values().flatten().next()?.id;
+    let id = read_current(&fleet, KIND, name.as_str()).await.ok()?.id;
     let found = discover(&fleet, name, &id).await.ok()?;
     let called = format!("kubernetes-{name}").parse().ok()?;
     let access = Access { name: name.clone(), ca: found.ca, nodes };

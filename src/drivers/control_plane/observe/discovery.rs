@@ -1,26 +1,22 @@
 //! Discovery of a control plane's endpoint and CA certificates from its hosts.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use host::{Host, HostError};
 use planner::control_plane::{CaKind, Endpoint};
 use planner::health::Unusable;
 use planner::name::ClusterName;
 use planner::pki::rotation::{Ca, MAIN, issuers};
-use tokio::time::timeout;
 
 use crate::drivers::ca_rotation::{ROTATION_FILE, RotationFile, read_text};
 use crate::drivers::control_plane::KIND;
 use crate::drivers::control_plane::layout::{ca, dir};
-use crate::drivers::records::{ControlPlaneRecord, RecordType as _, ResourceRecords};
-use crate::drivers::{Unrecorded, recorded, unreachable};
+use crate::drivers::records::{
+    ControlPlaneRecord, RecordType as _, ResourceRecords, ask_with_grace, read_complete,
+};
+use crate::drivers::unreachable;
 use crate::engine::record::Record;
-use crate::engine::{Answers, Fleet, FleetKey, by_spelling, chain};
-
-/// The time that the other hosts get after the first usable answer. That answer may come from a host that has missed a change.
-const GRACE: Duration = Duration::from_secs(2);
+use crate::engine::{Fleet, by_spelling};
 
 /// The connection details of a control plane.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,24 +46,7 @@ pub async fn discover(
     name: &ClusterName,
     id: &str,
 ) -> Result<Discovered, BTreeMap<String, Unusable>> {
-    let mut pending = FuturesUnordered::new();
-    for key in fleet.keys() {
-        pending.push(ask(fleet, key.to_owned(), name, id));
-    }
-    let mut answers: Answers<Stored> = BTreeMap::new();
-    while let Some(answer) = pending.next().await {
-        answers.extend(answer);
-        if answers.values().any(Result::is_ok) {
-            break;
-        }
-    }
-    let others = async {
-        while let Some(answer) = pending.next().await {
-            answers.extend(answer);
-        }
-    };
-    // A host that has not answered by then is ignored.
-    let _ = timeout(GRACE, others).await;
+    let answers = ask_with_grace(fleet, async |host| read(&host, name, id).await).await;
     let found: Vec<_> = answers.values().flatten().collect();
     choose(&found).ok_or_else(|| by_spelling(unreachable(&answers)))
 }
@@ -86,22 +65,13 @@ fn choose(found: &[&Stored]) -> Option<Discovered> {
     })
 }
 
-async fn ask(fleet: &Fleet, key: FleetKey, name: &ClusterName, id: &str) -> Answers<Stored> {
-    let keys = BTreeSet::from([key]);
-    fleet.observe_some(&keys, async |_, host| read(&host, name, id).await).await
-}
-
 async fn read(host: &Host, name: &ClusterName, id: &str) -> Result<Stored, HostError> {
     let failed = |reason: &str| HostError::Failed {
         host: host.name().clone(),
         call: "read the endpoint and the CA of the control plane".to_owned(),
         reason: reason.to_owned(),
     };
-    let record = match recorded(host, KIND, &name.to_string()).await {
-        Ok(record) => record,
-        Err(Unrecorded::Unasked(error)) => return Err(error),
-        Err(error) => return Err(failed(&chain(&error))),
-    };
+    let record = read_complete(host, KIND, name.as_str()).await?;
     if record.id != id {
         return Err(failed("the host belongs to another control plane of the same name"));
     }
