@@ -58,7 +58,7 @@ enum Command {
     Connect(Box<connect::Arguments>),
     /// List the known clusters with their endpoints, as they were last seen
     Clusters(Format),
-    /// Remove a cluster from that list
+    /// Remove a cluster from the list of known clusters
     Forget {
         /// The `name` of the cluster
         name: String,
@@ -88,6 +88,11 @@ enum Command {
     },
 }
 
+/// Returns the definitions of all commands, from which their help and their reference page are generated.
+pub fn definitions() -> clap::Command {
+    CommandLine::command()
+}
+
 /// Runs the command that the arguments select, and returns its exit code. Returns `None` if the plugin library has to take over, as
 /// for `watch` and `--debug`.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
@@ -113,7 +118,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
         Command::Abandon(arguments) => abandon::run(arguments),
         Command::Completion { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut CommandLine::command(), NAME, &mut script);
+            clap_complete::generate(shell, &mut definitions(), NAME, &mut script);
             io::stdout().write_all(&script).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
         }
     })
@@ -155,7 +160,7 @@ mod tests {
 
     #[test]
     fn has_consistent_definitions() {
-        CommandLine::command().debug_assert();
+        definitions().debug_assert();
     }
 
     #[test]

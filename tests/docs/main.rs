@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
 mod anchors;
+mod commands;
 mod figures;
 mod layering;
 mod links;
