@@ -1,7 +1,9 @@
 //! Faults of a load balancer and of its backends, while clients send 50 requests a second.
 
+use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
+use harness::backend::Client;
 use harness::engine::Engine;
 use harness::load::{Lap, Load};
 use harness::processes::until;
@@ -63,17 +65,29 @@ pub(crate) fn during(load: &Load, what: &str, fault: impl FnOnce()) -> Lap {
     lap
 }
 
-/// Waits until a backend receives connections.
+/// Waits until a backend receives connections. Those to other backends stay open meanwhile, because the proxy prefers the backend with
+/// the fewest.
 pub(super) fn is_back(on: &Front, server: usize) {
     let name = format!("cp{server}");
-    until("it is given connections", || (on.answers().as_ref() == Some(&name)).then_some(()));
+    let open = RefCell::new(Vec::new());
+    until("it is given connections", || {
+        let mut client = Client::connect(on.to(), &on.trust)?;
+        let answer = client.ask()?;
+        open.borrow_mut().push(client);
+        (answer == name).then_some(())
+    });
 }
 
 /// Asserts that no request fails while all backends report that etcd is unavailable.
 pub(crate) fn etcd_pauses(on: &Front, load: &Load) {
     let lap = during(load, "no server reaches etcd", || on.servers.pause_etcd(&on.lab, &[0, 1, 2]));
     assert_eq!(lap.failed, 0, "{lap:?}");
+    let (holder, _) = on.settled_on(&BOTH);
+    on.until_all_backends_fail(holder);
     on.servers.resume_etcd(&on.lab);
+    // Until each backend has passed a check after the others, the monitor takes a new failure for a part of this one, and waits longer.
+    on.until_all_backends_pass(holder);
+    load.runs_on();
 }
 
 fn a_server_freezes(on: &Front, load: &Load) {

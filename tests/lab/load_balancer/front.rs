@@ -150,6 +150,14 @@ impl Front {
         });
     }
 
+    /// Waits until the monitor on a host has seen all backends pass.
+    #[track_caller]
+    pub(crate) fn until_all_backends_pass(&self, host: usize) {
+        self.until_reported(host, "the monitor sees all backends pass", |report| {
+            report.results.values().all(|it| *it == CheckResult::Passed)
+        });
+    }
+
     /// Returns the main process ID of a unit, or "0" if it has none.
     pub(crate) fn pid(&self, host: usize, unit: &str) -> String {
         self.lab.ssh(host, &format!("systemctl show -p MainPID --value {unit}")).trim().to_owned()
