@@ -8,6 +8,7 @@
 mod changes;
 mod disaster;
 mod failures;
+mod lost;
 mod on_call;
 mod readme;
 
