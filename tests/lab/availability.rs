@@ -3,11 +3,14 @@
 mod nodes;
 mod service;
 
+use std::fs;
 use std::time::{Duration, SystemTime};
 
 use harness::engine::Engine;
+use harness::guide::blocks;
 use harness::lab::availability::{Fault, Outcome, Role, Trial};
 use harness::lab::stacked::Stacked;
+use harness::paths::repository;
 use harness::release::Release;
 
 const THREE: [usize; 3] = [0, 1, 2];
@@ -43,29 +46,39 @@ fn shown(on: &Stacked, units: &[&str], property: &str) -> [String; 3] {
     THREE.map(|host| on.lab.ssh(host, &command).split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
+/// Asserts that a cluster with these arguments of the module loses no write, connection or leader while its disks stall.
+#[track_caller]
+fn assert_rides_out(stall: Duration, arguments: &str) {
+    let Some(on) = Stacked::new(Engine::Terraform, 3) else { return };
+    on.configure(&THREE, &[], arguments);
+    on.at.apply();
+    let topology = on.topology(&THREE, &THREE);
+    let mut trial = Trial::start(&topology);
+    let began = SystemTime::now();
+    let outcome = trial.slow_down_disks(stall, Duration::from_mins(1));
+
+    let log = on.journal(&THREE, began);
+    let count = |text: &str| log.matches(text).count();
+    let (stalls, transfers) = (count("slow fdatasync"), count("starts to transfer leadership"));
+    assert!(stalls >= 3, "etcd has logged {stalls} stalls");
+    assert_eq!((transfers, outcome.cut, outcome.lap.failed), (0, 0, 0), "{outcome:?}");
+    assert!(outcome.lap.writes > 0 && outcome.exits == 0, "{outcome:?}");
+    on.at.plan_is_empty();
+}
+
 mod soak {
     use super::*;
 
     #[test]
     fn rides_out_slow_disks_with_long_election_timeout() {
-        let Some(on) = Stacked::new(Engine::Terraform, 3) else { return };
-        on.configure(&THREE, &[], "etcd_election_timeout = \"5s\"");
-        on.at.apply();
-        let topology = on.topology(&THREE, &THREE);
-        let mut trial = Trial::start(&topology);
-        let began = SystemTime::now();
-        let outcome = trial.slow_down_disks(Duration::from_mins(1));
+        assert_rides_out(Duration::from_millis(2500), r#"etcd_election_timeout = "5s""#);
+    }
 
-        let log = on.journal(&THREE, began);
-        let count = |text: &str| log.matches(text).count();
-        let (stalls, transfers) = (count("slow fdatasync"), count("starts to transfer leadership"));
-        let aborted = count("abort previous transferring");
-        eprintln!(
-            "{stalls} stalls, {transfers} transfers, {aborted} aborted for another successor"
-        );
-        assert!(3 <= stalls);
-        assert_eq!((transfers, outcome.cut, outcome.lap.failed), (0, 0, 0), "{outcome:?}");
-        assert!(0 < outcome.lap.writes && outcome.exits == 0, "{outcome:?}");
+    #[test]
+    fn rides_out_long_stalls_with_settings_of_guide() {
+        let page = fs::read_to_string(repository().join("docs/guides/failover.md")).unwrap();
+        let arguments = blocks(&page, "### Disks that stall", "hcl")[0];
+        assert_rides_out(Duration::from_secs(7), arguments);
     }
 
     #[test]

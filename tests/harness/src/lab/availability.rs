@@ -153,7 +153,7 @@ impl<'a> Trial<'a> {
                 Fault::OneWay => lab.block_port(PEER_PORT, End::Anyone, End::Host(host)),
                 Fault::Flapping => on.flap(host, end),
                 Fault::Frozen => kill_process(member, Signal::STOP).unwrap(),
-                Fault::StalledDisk => tracer = Some(stall_disk(member, "delay_enter=600s")),
+                Fault::StalledDisk => tracer = Some(stall_disk(member)),
             }
             sleep(end.saturating_duration_since(Instant::now()));
         });
@@ -170,15 +170,21 @@ impl<'a> Trial<'a> {
         [during, after]
     }
 
-    /// Observes the cluster for the time `lasts`, while every 90th sync of each thread of each member takes 2.5 s.
-    pub fn slow_down_disks(&mut self, lasts: Duration) -> Outcome {
+    /// Observes the cluster for the time `lasts`, while the disk of each member stalls in turn, and then all of them at once. After
+    /// each stall, the disks work for the same time.
+    pub fn slow_down_disks(&mut self, stall: Duration, lasts: Duration) -> Outcome {
         let on = self.on;
-        let slow_down = |host: &usize| {
-            stall_disk(on.lab.process(*host, "etcd").unwrap().0, "delay_enter=2500ms:when=90+90")
-        };
+        let members: Vec<_> =
+            on.members.iter().map(|it| on.lab.process(*it, "etcd").unwrap().0).collect();
+        let turns = members.chunks(1).chain([members.as_slice()]).cycle();
         self.during("all disks stall now and then", || {
-            let _tracers: Vec<_> = on.members.iter().map(slow_down).collect();
-            sleep(lasts);
+            let end = Instant::now() + lasts;
+            for stalled in turns.take_while(|_| Instant::now() < end) {
+                let tracers: Vec<_> = stalled.iter().copied().map(stall_disk).collect();
+                sleep(stall);
+                drop(tracers);
+                sleep(stall);
+            }
         })
     }
 
@@ -199,16 +205,11 @@ impl<'a> Trial<'a> {
     }
 }
 
-/// Delays the syncs of a process by `delay`, which is an option of strace, until the result is dropped.
-fn stall_disk(process: Pid, delay: &str) -> Daemon {
+/// Holds back the syncs of a process until the result is dropped.
+fn stall_disk(process: Pid) -> Daemon {
     let mut strace = Command::new("strace");
-    strace.args([
-        "-f",
-        "-e",
-        "trace=fsync,fdatasync",
-        "-e",
-        &format!("inject=fsync,fdatasync:{delay}"),
-    ]);
+    strace.args(["-f", "-e", "trace=fsync,fdatasync"]);
+    strace.args(["-e", "inject=fsync,fdatasync:delay_enter=600s"]);
     Daemon::start(strace.args(["-p", &process.to_string()]).stderr(Stdio::null()))
 }
 
