@@ -22,6 +22,7 @@ pub(in crate::drivers) async fn exempt(host: &Locked, unit: &str) -> Result<(), 
     host.put(File { path: path(unit), content, mode: 0o644, ..File::default() }).await.map(drop)
 }
 
-pub(super) fn path(unit: &str) -> String {
+/// Returns the file that [`exempt`] writes.
+pub(in crate::drivers) fn path(unit: &str) -> String {
     format!("{DIRECTORY}/{}.conf", unit.trim_end_matches(".service"))
 }

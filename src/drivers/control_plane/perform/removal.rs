@@ -10,6 +10,7 @@ use host::{HostError, Locked};
 use planner::control_plane::Component;
 
 use super::handover::{CONTROLLERS, stop_leaders};
+use crate::drivers::agent_service::needrestart;
 use crate::drivers::batch::all_ok;
 use crate::drivers::control_plane::journal::HostState;
 use crate::drivers::control_plane::keys::sealed_bundle::Sealed;
@@ -116,7 +117,9 @@ async fn remove_services(
         host.service(Action::ReadUnits, "").await?;
     }
     // An environment file is written before its unit, so an interrupted run may have left it without a unit.
-    let rest: Vec<_> = units.iter().flat_map(|it| [environment_path(it), stamp_path(it)]).collect();
+    let mut rest: Vec<_> =
+        units.iter().flat_map(|it| [environment_path(it), stamp_path(it)]).collect();
+    rest.push(needrestart::path(&layout.proxy_unit()));
     remove_all(host, &rest).await
 }
 
