@@ -1,4 +1,4 @@
-//! Tests of etcd members that are killed, frozen or partitioned, or that lose their data.
+//! Tests of etcd members that are killed or partitioned, or that lose their data.
 
 use std::thread;
 use std::time::{Duration, SystemTime};
@@ -40,20 +40,22 @@ mod soak {
         on.at.apply_until_clean();
         assert_eq!(on.members(0).len(), 3);
 
-        // A member hangs: the apply must neither restart another member nor remove this one.
-        let hung = follower(&on);
-        let ids = on.etcdctl(0, &["member", "list"]);
-        on.lab.ssh(hung, "systemctl kill -s STOP etcd-prod");
+        // A follower is cut off: the apply must neither restart another member nor remove this one.
+        let cut_off = follower(&on);
+        let others: Vec<_> = ALL.into_iter().filter(|it| *it != cut_off).collect();
+        let processes = || others.iter().map(|it| on.pid(*it)).collect::<Vec<_>>();
+        let (ids, before) = (on.etcdctl(0, &["member", "list"]), processes());
+        on.lab.partition(&[cut_off], &others);
         on.spec(ETCD, &ABC, &quota(1));
-        let before = ALL.map(|it| on.pid(it));
-        let running = while_waiting_for(&on.at, &format!("{} to become healthy", ABC[hung].0));
-        // The apply observes the members again in this time. It restarts the hung one only after 30 s.
+        let running = while_waiting_for(&on.at, &format!("{} to become healthy", ABC[cut_off].0));
+        // The apply observes the members again in this time.
         thread::sleep(Duration::from_secs(5));
-        assert_eq!(ALL.map(|it| on.pid(it)), before, "nothing restarts meanwhile");
-        on.lab.ssh(hung, "systemctl kill -s CONT etcd-prod");
+        assert_eq!(processes(), before, "no other member restarts meanwhile");
+        on.lab.heal();
         converges(&on.at, running);
+        assert_ne!(processes(), before, "the edit restarts them afterwards");
         assert_eq!(on.etcdctl(0, &["member", "list"]), ids);
-        eprintln!("a member that hangs: {:?}", client.lap());
+        eprintln!("a follower parted from the others: {:?}", client.lap());
 
         // The leader is partitioned. The others elect a new leader, and the apply must not stop a second member.
         let alone = self::leader(&on);
@@ -88,8 +90,11 @@ mod soak {
 fn start_until_exit(on: &Cluster, host: usize) {
     let since = SystemTime::now();
     on.lab.ssh(host, "systemctl start --no-block etcd-prod");
-    until_within(Duration::from_mins(1), "etcd exits, and systemd restarts it", || {
-        on.journal(&[host], since).contains("Scheduled restart job").then_some(())
+    until_within(Duration::from_mins(1), "etcd exits", || {
+        let journal = on.journal(&[host], since);
+        // A member that learns of its removal exits without an error.
+        let ends = ["Main process exited", "Deactivated successfully"];
+        ends.iter().any(|it| journal.contains(it)).then_some(())
     });
 }
 
