@@ -98,6 +98,7 @@ impl<'a> Kubeadm<'a> {
             json!({
                 "apiVersion": version, "kind": "ClusterConfiguration", "kubernetesVersion": KUBERNETES.as_str(),
                 "controlPlaneEndpoint": lab.virtual_ip(), "networking": { "podSubnet": "10.244.0.0/16" }, "dns": { "imageTag": "v1.13.1" },
+                "etcd": { "local": { "imageTag": ETCD } },
             }),
             json!({ "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "conntrack": { "maxPerCore": 0 } }),
         ];
