@@ -1,4 +1,4 @@
-//! The guide "Everything is lost". A user follows its commands and its configuration for the README's cluster.
+//! Tests that the commands and the configuration in the guide "Everything is lost" recover the README's cluster.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -18,7 +18,7 @@ const GUIDE: &str = include_str!("../../../docs/guides/everything-is-lost.md");
 /// The name of the snapshot in the guide.
 const SNAPSHOT: &str = "prod.backup.20261129T020000Z";
 
-/// The host key in the guide's configuration.
+/// The placeholder for a host key in the guide's configuration. The test replaces it by the real keys.
 const HOST_KEY: &str = "ssh-ed25519 AAAA…";
 
 /// The directory that stands for the guide's `/safe/place`.
@@ -98,7 +98,7 @@ impl Reader {
         fs::write(self.on.lab.known_hosts(), known_hosts).unwrap();
     }
 
-    /// Runs the commands of a step, which must succeed.
+    /// Runs the first shell block below the guide's heading `step`, and asserts that it succeeds.
     #[track_caller]
     fn follow(&self, step: &str) -> Run {
         self.run(blocks(&self.page, &format!("### {step}"), "shell")[0])
@@ -124,7 +124,8 @@ impl Reader {
     }
 }
 
-/// Writes scripts that run the programs of the guide with the lab's files, and answer their questions with yes.
+/// Writes wrappers for `ssh`, `terraform` and the guide's other programs into `bin`. They use the lab's keys and binaries, and
+/// skip the prompts for a new host key and for the approval of an apply.
 fn install_programs(on: &Stacked) {
     let [key, known_hosts, artifacts, built] =
         [on.lab.key(), on.lab.known_hosts(), on.artifacts(), paths::built()]
