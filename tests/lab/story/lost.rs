@@ -1,10 +1,10 @@
 //! Tests that the commands and the configuration in the guide "Everything is lost" recover the README's cluster.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::symlink;
 
 use harness::engine::Engine;
-use harness::guide::{IDENTITY, RECIPIENT, blocks, shell};
+use harness::guide::{IDENTITY, RECIPIENT, blocks, shell_in, wrap_program};
 use harness::lab::stacked::Stacked;
 use harness::paths;
 use harness::run::Run;
@@ -106,8 +106,7 @@ impl Reader {
 
     #[track_caller]
     fn run(&self, commands: &str) -> Run {
-        let mut command = shell(commands, &self.on.path(""), &self.on.path("bin"));
-        command.envs(self.on.bare().get_envs().filter_map(|(name, value)| Some((name, value?))));
+        let mut command = shell_in(&self.on, commands);
         command.env("HOME", self.on.path(""));
         self.on.output(commands, command).succeeds()
     }
@@ -124,7 +123,7 @@ impl Reader {
     }
 }
 
-/// Writes wrappers for `ssh`, `terraform` and the guide's other programs into `bin`. They use the lab's keys and binaries, and
+/// Wraps `ssh`, `terraform` and the guide's other programs, so that they use the lab's keys and binaries, and
 /// skip the prompts for a new host key and for the approval of an apply.
 fn install_programs(on: &Stacked) {
     let [key, known_hosts, artifacts, built] =
@@ -141,12 +140,8 @@ fn install_programs(on: &Stacked) {
         ("terraform", format!("env TF_CLI_ARGS_apply='-no-color -auto-approve' '{engine}'")),
         ("terraform-provider-ha", format!("'{built}/terraform-provider-ha'")),
     ];
-    fs::create_dir(on.path("bin")).unwrap();
     for (name, command) in programs {
-        let path = on.path("bin").join(name);
-        // The first entry of PATH is the directory of these scripts.
-        fs::write(&path, format!("#!/bin/sh\nPATH=${{PATH#*:}}\nexec {command} \"$@\"\n")).unwrap();
-        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+        wrap_program(on, name, &format!("{command} \"$@\""));
     }
 }
 

@@ -1,9 +1,8 @@
 //! The shell blocks of the guide "Migrate from kubeadm", run against a lab.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 
-use crate::guide::{blocks, shell};
+use crate::guide::{blocks, shell_in, wrap_program};
 use crate::lab::cluster::Cluster;
 use crate::lab::kubeadm::Kubeadm;
 use crate::paths;
@@ -47,12 +46,8 @@ impl<'a> Operator<'a> {
                 ),
             ),
         ];
-        fs::create_dir(at.path("bin")).unwrap();
         for (name, command) in wrappers {
-            let path = at.path("bin").join(name);
-            // The first entry of PATH is the directory of these wrappers.
-            fs::write(&path, format!("#!/bin/sh\nPATH=${{PATH#*:}}\nexec {command}\n")).unwrap();
-            fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+            wrap_program(at, name, &command);
         }
         at.provider("");
         fs::write(
@@ -105,8 +100,6 @@ impl<'a> Operator<'a> {
         let script = format!(
             "export HA_RECOVERY_IDENTITY=\"$(grep -s AGE-SECRET-KEY key.txt)\"\n{commands}"
         );
-        let mut command = shell(&script, &at.path(""), &at.path("bin"));
-        command.envs(at.bare().get_envs().filter_map(|it| Some((it.0, it.1?))));
-        at.output(commands, command)
+        at.output(commands, shell_in(at, &script))
     }
 }
