@@ -173,9 +173,7 @@ impl<'a> Trial<'a> {
     /// Observes the cluster for the time `lasts`, while the disk of each member stalls in turn, and then all of them at once. After
     /// each stall, the disks work for the same time.
     pub fn slow_down_disks(&mut self, stall: Duration, lasts: Duration) -> Outcome {
-        let on = self.on;
-        let members: Vec<_> =
-            on.members.iter().map(|it| on.lab.process(*it, "etcd").unwrap().0).collect();
+        let members = self.on.etcd_processes();
         let turns = members.chunks(1).chain([members.as_slice()]).cycle();
         self.during("all disks stall now and then", || {
             let end = Instant::now() + lasts;
@@ -190,9 +188,7 @@ impl<'a> Trial<'a> {
 
     /// Stops all members for the time `lasts`, as a snapshot of their virtual machines does, and observes the cluster for 25 s more.
     pub fn pause_etcd(&mut self, lasts: Duration) -> Outcome {
-        let on = self.on;
-        let members: Vec<_> =
-            on.members.iter().map(|it| on.lab.process(*it, "etcd").unwrap().0).collect();
+        let members = self.on.etcd_processes();
         self.during("all members pause", || {
             for (signal, pause) in [(Signal::STOP, lasts), (Signal::CONT, Duration::from_secs(25))]
             {
@@ -214,6 +210,11 @@ fn stall_disk(process: Pid) -> Daemon {
 }
 
 impl Topology<'_> {
+    /// Returns the process of each etcd member.
+    fn etcd_processes(&self) -> Vec<Pid> {
+        self.members.iter().map(|host| self.lab.process(*host, "etcd").unwrap().0).collect()
+    }
+
     /// Returns the process and the status of each etcd proxy that runs.
     pub fn proxies(&self) -> Vec<(Pid, Status)> {
         let all =
