@@ -23,6 +23,6 @@ pub(in crate::drivers) async fn exempt(host: &Locked, unit: &str) -> Result<(), 
 }
 
 /// Returns the file that [`exempt`] writes.
-pub(in crate::drivers) fn path(unit: &str) -> String {
+pub(super) fn path(unit: &str) -> String {
     format!("{DIRECTORY}/{}.conf", unit.trim_end_matches(".service"))
 }

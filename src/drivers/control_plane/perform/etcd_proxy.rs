@@ -188,7 +188,7 @@ async fn await_verdict(
 }
 
 /// Removes the proxy, its settings last.
-async fn remove(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
+pub(super) async fn remove(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
     let (state, settings) = (layout.own().proxy_state(), layout.own().proxy_settings());
     agent_service::remove(host, &layout.proxy_unit(), Some(&state), &settings).await
 }

@@ -9,8 +9,8 @@ use host::messages::{FactsRequest, file};
 use host::{HostError, Locked};
 use planner::control_plane::Component;
 
+use super::etcd_proxy;
 use super::handover::{CONTROLLERS, stop_leaders};
-use crate::drivers::agent_service::needrestart;
 use crate::drivers::batch::all_ok;
 use crate::drivers::control_plane::journal::HostState;
 use crate::drivers::control_plane::keys::sealed_bundle::Sealed;
@@ -64,7 +64,7 @@ impl ControlPlane<'_> {
             let layout = &layouts[&key];
             let renewal = self.run_config.renewal(layout).unit();
             remove_services(&host, layout, renewal).await?;
-            host.remove(&layout.own().proxy_state(), true).await?;
+            etcd_proxy::remove(&host, layout).await?;
             match becomes {
                 Keys::Aside | Keys::AsideForRecovery => {
                     host.move_aside(&layout.dir(), &label).await?;
@@ -85,18 +85,17 @@ impl ControlPlane<'_> {
     }
 }
 
-/// Stops and removes the three components, the etcd proxy and the service `renewal`. Unlike `remove_service`, it stops services
+/// Stops and removes the three components and the service `renewal`. Unlike `remove_service`, it stops services
 /// concurrently, and reloads the units once.
 async fn remove_services(
     host: &Locked,
     layout: &HostLayout,
     renewal: String,
 ) -> Result<(), HostError> {
-    // Each batch needs the next one: the scheduler releases its lease, and the API server finishes its requests.
+    // The controllers need the API server to release their leases.
     let batches = [
         CONTROLLERS.iter().map(|it| layout.unit(*it)).chain([renewal]).collect(),
         vec![layout.unit(Component::ApiServer)],
-        vec![layout.proxy_unit()],
     ];
     let units = batches.concat();
     let path = |unit: &str| format!("{UNITS}/{unit}");
@@ -117,9 +116,7 @@ async fn remove_services(
         host.service(Action::ReadUnits, "").await?;
     }
     // An environment file is written before its unit, so an interrupted run may have left it without a unit.
-    let mut rest: Vec<_> =
-        units.iter().flat_map(|it| [environment_path(it), stamp_path(it)]).collect();
-    rest.push(needrestart::path(&layout.proxy_unit()));
+    let rest: Vec<_> = units.iter().flat_map(|it| [environment_path(it), stamp_path(it)]).collect();
     remove_all(host, &rest).await
 }
 
