@@ -16,7 +16,11 @@ const MAX_MISSED_KEEPALIVES: usize = 2;
 /// peer reaches this timeout.
 const INACTIVITY: Duration = Duration::from_secs(14);
 /// Maximum number of unread messages for each channel. A message has at most 32 KiB.
-const MAX_BUFFERED_MESSAGES: usize = 64;
+///
+/// A session stops while one of its channels is full, and it reads nothing while it sends. So a session behind a bastion would wait for
+/// ever if the answers to its own data filled the bastion's channel. It sends up to 2 MiB at once, and both servers may acknowledge
+/// each 4 KiB of that, which makes 1,024 messages.
+const MAX_BUFFERED_MESSAGES: usize = 2048;
 
 /// The key exchanges, the preferred one first. Hosts in FIPS mode offer no X25519, and the NIST curves take a fraction of the processor
 /// time of Diffie-Hellman. A group exchange asks for 8192 bits, which is slow, and group 14 is the weakest.
