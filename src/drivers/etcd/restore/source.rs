@@ -101,7 +101,7 @@ impl Restore<'_, '_> {
     fn warn_of_unreadable(&mut self, secrets: &Secrets) {
         if !secrets.unreadable.is_empty() {
             let line = format!(
-                "When etcd was restored, no control plane that is recorded on its hosts had the key for these Secrets: {}. API servers can read them only once `recover_from` of `ha_control_plane` has brought that key. `terraform-provider-ha status` names a Secret that they cannot decrypt",
+                "When etcd was restored, the key of some Secrets was missing: {}. That is expected when you recover a lost cluster, because the bundle in `recover_from` brings the key. Without that bundle, API servers cannot read these Secrets. `terraform-provider-ha status` names any Secret that they cannot decrypt",
                 secrets.unreadable.join(", ")
             );
             self.notify(UNREADABLE, vec![line]);
