@@ -47,7 +47,7 @@ pub mod paths {
     /// The kubelet's state directory. Storage drivers expect this path.
     pub const STATE: &str = "/var/lib/kubelet";
     /// The entries that a kubelet or the pool creates in [`STATE`].
-    pub const STATE_ENTRIES: [&str; 15] = [
+    pub const STATE_ENTRIES: [&str; 16] = [
         "pki",
         "config.json",
         "actuated_pods_state",
@@ -63,6 +63,7 @@ pub mod paths {
         "plugins_registry",
         "pod-resources",
         "pods",
+        "pods-api",
     ];
     /// The sysctl settings for pod networking.
     pub const SYSCTL: &str = "/etc/sysctl.d/90-kubelet.conf";
