@@ -5,10 +5,10 @@
 //! with the agents that `scripts/build/agents` builds. `OPERATIONS_RELEASE=COMMIT` measures a released commit instead, and leaves the
 //! page as it is.
 
-use std::env;
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
+use std::{env, fs};
 
 use harness::engine::Engine;
 use harness::lab::redundancy::Redundancy;
@@ -26,6 +26,8 @@ const PLANS: usize = 7;
 
 const THREE: [usize; 3] = [0, 1, 2];
 const FIVE: [usize; 5] = [0, 1, 2, 3, 4];
+/// The hosts that stay in the cluster through all operations.
+const STAYING: [usize; 2] = [0, 1];
 /// The host that loses its power.
 const DEAD: usize = 2;
 /// The hosts after its replacement. The last one is bare until then.
@@ -108,7 +110,7 @@ fn measure(name: &'static str, release: Option<&str>) -> Result<Vec<Measured>> {
     side.on.until_balanced(&THREE);
 
     side.on.lab.cut_power(DEAD);
-    side.on.until_balanced(&REPAIRED[..2]);
+    side.on.until_balanced(&STAYING);
     // Requests that were sent to the dead host end before the measurement begins.
     (0..6).for_each(|_| load.runs_on());
     side.on.configure(&REPAIRED, &[DEAD], "");
@@ -143,13 +145,15 @@ impl Side {
         self.on.at.plan_is_empty();
     }
 
-    /// Like [`Self::apply`], and also measures the effect on clients.
+    /// Like [`Self::apply`], and also measures the effect on clients. Keeps the log of etcd, which shows slow disks and elections.
     fn apply_under(&mut self, load: &Load, what: &'static str, log: &str) -> Result<()> {
         let (redundancy, began) = (Redundancy::start(&self.on.lab), load.begin());
+        let since = SystemTime::now();
         let seconds = self.timed_apply(log);
         load.runs_on();
         let fewest = redundancy.lap().ok_or("no load balancer has answered")?.up;
         self.record(what, vec![seconds], Some(Effect { lap: load.lap(&began), fewest }));
+        fs::write(self.logs.join(log).with_extension("etcd"), self.on.journal(&STAYING, since))?;
         self.on.at.plan_is_empty();
         Ok(())
     }
