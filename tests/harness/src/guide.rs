@@ -35,7 +35,8 @@ pub fn shell(block: &str, directory: &Path, programs: &Path) -> Command {
     command
 }
 
-/// Replaces the program `name` in the shell of [`shell_in`] by a command line, in which `"$@"` stands for the arguments.
+/// Writes a script called `name` that runs `command`, which must pass on its arguments with `"$@"`. [`shell_in`] puts these scripts
+/// first in `PATH`, so a guide's commands call them instead of the real programs.
 pub fn wrap_program(workspace: &Directory, name: &str, command: &str) {
     fs::create_dir_all(workspace.path(WRAPPERS)).unwrap();
     let path = workspace.path(WRAPPERS).join(name);

@@ -17,9 +17,9 @@ const MAX_MISSED_KEEPALIVES: usize = 2;
 const INACTIVITY: Duration = Duration::from_secs(14);
 /// Maximum number of unread messages for each channel. A message has at most 32 KiB.
 ///
-/// A session stops while one of its channels is full, and it reads nothing while it sends. So a session behind a bastion would wait for
-/// ever if the answers to its own data filled the bastion's channel. It sends up to 2 MiB at once, and both servers may acknowledge
-/// each 4 KiB of that, which makes 1,024 messages.
+/// A small buffer can deadlock an upload through a bastion. The session with the host runs inside a channel of the session with the
+/// bastion, and does not read that channel while it writes. If acknowledgements fill the channel, the bastion's session blocks, and the
+/// write never completes. A write has up to 2 MiB, and both servers may acknowledge every 4 KiB, so 1,024 messages can arrive.
 const MAX_BUFFERED_MESSAGES: usize = 2048;
 
 /// The key exchanges, the preferred one first. Hosts in FIPS mode offer no X25519, and the NIST curves take a fraction of the processor

@@ -64,6 +64,7 @@ impl ControlPlane<'_> {
             let layout = &layouts[&key];
             let renewal = self.run_config.renewal(layout).unit();
             remove_services(&host, layout, renewal).await?;
+            // The proxy goes last, because the API server needs it to finish its requests.
             etcd_proxy::remove(&host, layout).await?;
             match becomes {
                 Keys::Aside | Keys::AsideForRecovery => {
@@ -85,8 +86,8 @@ impl ControlPlane<'_> {
     }
 }
 
-/// Stops and removes the three components and the service `renewal`. Unlike `remove_service`, it stops services
-/// concurrently, and reloads the units once.
+/// Stops and removes the API server, the controller manager, the scheduler and the unit `renewal`, which renews their certificates.
+/// Unlike `remove_service`, it stops services concurrently, and reloads systemd only once.
 async fn remove_services(
     host: &Locked,
     layout: &HostLayout,
