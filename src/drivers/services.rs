@@ -1,12 +1,18 @@
 //! Starting, restarting and removal of systemd services, and the stamps that record which configuration a service runs with.
 
 use formats::service::environment_path;
+use futures_util::future::join_all;
 use planner::host::Unit;
 use sha256::Sha256;
 
 use host::messages::service_request::Action;
 use host::messages::{self, FactsReply, FactsRequest, file};
 use host::{File, HostError, Locked};
+
+use super::batch::all_ok;
+
+/// The directory of the units.
+pub(super) const UNITS: &str = "/etc/systemd/system";
 
 /// The unit of containerd. The unit of the kubelet starts it at boot.
 pub(super) const RUNTIME: &str = "containerd.service";
@@ -126,6 +132,11 @@ pub async fn run_service(
     Ok(())
 }
 
+/// Returns the path of a unit's file.
+pub(super) fn unit_path(unit: &str) -> String {
+    format!("{UNITS}/{unit}")
+}
+
 /// Enables a unit, and clears its failures if it has any.
 pub(super) async fn prepare_start(host: &Locked, unit: &str) -> Result<(), HostError> {
     let found = host.service(Action::Enable, unit).await?.unwrap_or_default();
@@ -137,31 +148,49 @@ pub(super) async fn prepare_start(host: &Locked, unit: &str) -> Result<(), HostE
 
 /// Stops a service and removes its unit, environment file and stamp. Does nothing if they do not exist.
 pub async fn remove_service(host: &Locked, unit: &str) -> Result<(), HostError> {
-    remove_service_by(host, unit, Action::Stop).await
+    remove_services(host, &[vec![unit.to_owned()]], Action::Stop).await
 }
 
-/// Removes a service like [`remove_service`], but stops it with the action `stop`.
-pub(super) async fn remove_service_by(
+/// Removes services like [`remove_service`], and reloads systemd only once. The action `stop` stops one batch after the other, and the
+/// units of a batch concurrently.
+pub(super) async fn remove_services(
     host: &Locked,
-    unit: &str,
+    batches: &[Vec<String>],
     stop: Action,
 ) -> Result<(), HostError> {
-    let path = format!("/etc/systemd/system/{unit}");
-    let request = FactsRequest { files: vec![path.clone().into()], ..FactsRequest::default() };
-    let facts = host.facts(request).await?;
-    if facts.files.iter().any(|it| it.kind() != file::Kind::Absent) {
-        // systemd lists a unit that it had to kill, even when its file is gone.
-        if host.service(stop, unit).await?.is_some_and(|it| it.active == "failed") {
-            host.service(Action::ResetFailed, unit).await?;
-        }
+    let units = batches.concat();
+    let files = units.iter().map(|unit| unit_path(unit).into()).collect();
+    let facts = host.facts(FactsRequest { files, ..FactsRequest::default() }).await?;
+    let found = units.iter().zip(&facts.files);
+    let present: Vec<_> =
+        found.filter(|(_, file)| file.kind() != file::Kind::Absent).map(|(unit, _)| unit).collect();
+    for batch in batches {
+        let batch = batch.iter().filter(|unit| present.contains(unit));
+        all_ok(join_all(batch.map(|unit| stop_and_forget(host, unit, stop))).await)?;
+    }
+    for unit in &present {
         host.service(Action::Disable, unit).await?;
-        host.remove(&path, false).await?;
+    }
+    if !present.is_empty() {
+        let paths: Vec<_> = present.iter().map(|unit| unit_path(unit)).collect();
+        remove_files(host, &paths).await?;
         host.service(Action::ReadUnits, "").await?;
     }
-    // The environment file is written before the unit, so an interrupted run may have left it without a unit.
-    host.remove(&environment_path(unit), false).await?;
-    host.remove(&stamp_path(unit), false).await?;
+    // An environment file is written before its unit, so an interrupted run may have left it without a unit.
+    let rest: Vec<_> = units.iter().flat_map(|it| [environment_path(it), stamp_path(it)]).collect();
+    remove_files(host, &rest).await
+}
+
+/// Stops a unit and clears its failure. systemd lists a unit that it had to kill, even when its file is gone.
+async fn stop_and_forget(host: &Locked, unit: &str, stop: Action) -> Result<(), HostError> {
+    if host.service(stop, unit).await?.is_some_and(|it| it.active == "failed") {
+        host.service(Action::ResetFailed, unit).await?;
+    }
     Ok(())
+}
+
+async fn remove_files(host: &Locked, paths: &[String]) -> Result<(), HostError> {
+    all_ok(join_all(paths.iter().map(|path| host.remove(path, false))).await).map(drop)
 }
 
 #[cfg(test)]

@@ -5,7 +5,8 @@ use host::messages::FactsRequest;
 use host::{Host, HostError, Hosts, Locked};
 use serde::Serialize;
 
-use super::{Installation, drift, unit_path};
+use super::{Installation, drift};
+use crate::drivers::services::unit_path;
 use crate::drivers::{remove_service, stamp_path};
 
 /// The desired state of such a service on one host.

@@ -11,10 +11,8 @@ use planner::host::BINARIES;
 use sha256::Sha256;
 
 pub(super) use self::inline::{Change, InlineService};
-use super::services::{prepare_start, write_unit};
+use super::services::{UNITS, prepare_start, unit_path, write_unit};
 use super::{Act, Running, remove_service, run_service, stamp};
-
-const UNITS: &str = "/etc/systemd/system";
 
 /// The desired state of a service of the agent on one host.
 #[derive(Clone, Debug)]
@@ -40,11 +38,6 @@ pub(super) struct State {
     pub(super) runs: bool,
     /// True if the service was started with other files or another agent, and its rule for updates asks for a restart.
     pub(super) needs_restart: bool,
-}
-
-/// Returns the path of a unit's file.
-pub(super) fn unit_path(unit: &str) -> String {
-    format!("{UNITS}/{unit}")
 }
 
 impl Installation {

@@ -13,7 +13,8 @@ use host::{HostName, Hosts};
 use planner::name::{ClusterName, Name};
 use sha256::Sha256;
 
-use crate::drivers::agent_service::{Installation, unit_path};
+use crate::drivers::agent_service::Installation;
+use crate::drivers::services::unit_path;
 use crate::drivers::{OwnedResource, etcd_client};
 
 pub(in crate::drivers) const SETTINGS: &str = "/etc/etcd-backup";

@@ -1,7 +1,5 @@
 //! The paths of a control plane on a host, and the desired units and files of its components.
 
-use crate::drivers::ca_rotation::mark_file;
-
 use std::net::SocketAddr;
 
 use clients::kubernetes::controller_port;
@@ -16,8 +14,8 @@ use sha256::{Sha256, hex};
 
 use host::{File, HostError, HostName};
 
-/// The directory of systemd unit files.
-pub(super) const UNITS: &str = "/etc/systemd/system";
+use crate::drivers::ca_rotation::mark_file;
+use crate::drivers::services::unit_path;
 
 /// Returns the directory with a CA's key and certificate. Only the agent reads it; the components have their own copies.
 pub(super) fn ca(name: &ClusterName, which: CaKind) -> String {
@@ -173,7 +171,7 @@ impl HostLayout {
     }
 
     pub(super) fn unit_path(&self, component: Component) -> String {
-        format!("{UNITS}/{}", self.unit(component))
+        unit_path(&self.unit(component))
     }
 
     /// Returns the directory with the binaries of a version.

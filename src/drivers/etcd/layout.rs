@@ -3,6 +3,7 @@
 use super::perform::initial::{INITIAL, Initial};
 use crate::drivers::ca_rotation::{MARK, ROTATION_FILE, read_text};
 use crate::drivers::etcd_client::{ca, certificates};
+use crate::drivers::services::unit_path;
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -175,7 +176,7 @@ impl HostLayout {
     }
 
     pub(super) fn unit_path(&self) -> String {
-        format!("/etc/systemd/system/{}", self.unit())
+        unit_path(&self.unit())
     }
 
     pub(super) fn environment_path(&self) -> String {

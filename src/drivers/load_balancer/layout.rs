@@ -15,6 +15,7 @@ use host::messages::Address;
 use host::{File, HostName};
 
 use crate::drivers::agent_service::{Installation, needrestart};
+use crate::drivers::services::unit_path;
 use crate::drivers::stamp;
 
 /// The paths and placement of one load balancer host.
@@ -185,7 +186,7 @@ impl HostLayout {
     pub(super) fn unit_paths(&self) -> Vec<String> {
         let others = [self.keepalived_unit(), self.hook_unit()];
         let units = self.units(self.engine).into_iter().chain(others);
-        units.map(|it| format!("/etc/systemd/system/{it}")).collect()
+        units.map(|it| unit_path(&it)).collect()
     }
 
     /// Returns the interface for the virtual IP: the configured one, or else the one that has the node's address in the virtual IP's
@@ -238,7 +239,7 @@ impl HostLayout {
         };
         let unit = |service: Service| {
             let definition = Definition::new(service).ok()?;
-            let path = format!("/etc/systemd/system/{}", definition.unit());
+            let path = unit_path(&definition.unit());
             Some(file(path, service::render_inline(&definition)))
         };
         let proxy = proxy(desired, &self.placement, &self.program_files);

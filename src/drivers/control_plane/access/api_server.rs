@@ -17,7 +17,7 @@ use crate::drivers::batch::all_ok;
 use crate::drivers::ca_rotation::read_text;
 use crate::drivers::control_plane::KIND;
 use crate::drivers::control_plane::journal::HostState;
-use crate::drivers::control_plane::layout::{UNITS, api_server_unit, ca, dir};
+use crate::drivers::control_plane::layout::{api_server_unit, ca, dir};
 use crate::drivers::control_plane::observe::cluster::undecryptable_secret;
 use crate::drivers::control_plane::observe::readiness::{
     Server, becomes_ready, is_ready, open_if_ready,
@@ -29,6 +29,7 @@ use crate::drivers::control_plane::perform::restart::MARGIN;
 use crate::drivers::journal::Journal as _;
 use crate::drivers::record_name;
 use crate::drivers::records::{ControlPlaneRecord, RecordType as _, read_record};
+use crate::drivers::services::UNITS;
 use crate::drivers::signing::ClientKey;
 use crate::engine::record::{Claim, Record};
 

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::drivers::ca_rotation::read_text;
 use crate::drivers::control_plane::access::api_server::read_journal;
 use crate::drivers::control_plane::access::{ADMINISTRATORS, Access, credentials};
-use crate::drivers::control_plane::layout::{ETCD_CREDENTIALS, UNITS, ca, dir};
+use crate::drivers::control_plane::layout::{ETCD_CREDENTIALS, ca, dir};
 use crate::drivers::control_plane::observe::cluster::undecryptable_secret;
 use crate::drivers::control_plane::observe::running::flag;
 use crate::drivers::control_plane::perform::etcd_proxy::{self, proxy_unit};
@@ -28,6 +28,7 @@ use crate::drivers::health::{
 };
 use crate::drivers::records::ControlPlaneRecord;
 use crate::drivers::renewal;
+use crate::drivers::services::UNITS;
 use crate::engine::{Fleet, FleetKey};
 
 /// The results of one host.

@@ -14,10 +14,11 @@ use sha256::hex;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 
-use crate::drivers::agent_service::{self, Installation, unit_path};
+use crate::drivers::agent_service::{self, Installation};
 use crate::drivers::control_plane::layout::ETCD_CREDENTIALS;
 use crate::drivers::control_plane::observe::host_facts::HostReply;
 use crate::drivers::control_plane::{ControlPlane, HostLayout};
+use crate::drivers::services::unit_path;
 use crate::engine::{FleetKey, most_severe, poll};
 
 /// The time after which a proxy counts as hung. It is long, because the repair cuts the API server's connections.

@@ -2,22 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use formats::service::environment_path;
-use futures_util::future::join_all;
+use host::HostError;
 use host::messages::service_request::Action;
-use host::messages::{FactsRequest, file};
-use host::{HostError, Locked};
 use planner::control_plane::Component;
 
 use super::etcd_proxy;
 use super::handover::{CONTROLLERS, stop_leaders};
-use crate::drivers::batch::all_ok;
+use crate::drivers::control_plane::ControlPlane;
 use crate::drivers::control_plane::journal::HostState;
 use crate::drivers::control_plane::keys::sealed_bundle::Sealed;
-use crate::drivers::control_plane::layout::{UNITS, is_own};
-use crate::drivers::control_plane::{ControlPlane, HostLayout};
+use crate::drivers::control_plane::layout::is_own;
 use crate::drivers::journal::Journal as _;
-use crate::drivers::{random_id, record_name, remove_own_files, stamp_path};
+use crate::drivers::services::remove_services;
+use crate::drivers::{random_id, record_name, remove_own_files};
 use crate::engine::{FleetKey, most_severe};
 
 /// The treatment of a node's keys when the node is removed.
@@ -63,7 +60,12 @@ impl ControlPlane<'_> {
         let done = self.fleet.some(keys, async |key, host| {
             let layout = &layouts[&key];
             let renewal = self.run_config.renewal(layout).unit();
-            remove_services(&host, layout, renewal).await?;
+            // The controllers need the API server to release their leases.
+            let batches = [
+                CONTROLLERS.iter().map(|it| layout.unit(*it)).chain([renewal]).collect(),
+                vec![layout.unit(Component::ApiServer)],
+            ];
+            remove_services(&host, &batches, Action::Stop).await?;
             // The proxy goes last, because the API server needs it to finish its requests.
             etcd_proxy::remove(&host, layout).await?;
             match becomes {
@@ -84,51 +86,4 @@ impl ControlPlane<'_> {
         });
         most_severe(done.await).map(drop)
     }
-}
-
-/// Stops and removes the API server, the controller manager, the scheduler and the unit `renewal`, which renews their certificates.
-/// Unlike `remove_service`, it stops services concurrently, and reloads systemd only once.
-async fn remove_services(
-    host: &Locked,
-    layout: &HostLayout,
-    renewal: String,
-) -> Result<(), HostError> {
-    // The controllers need the API server to release their leases.
-    let batches = [
-        CONTROLLERS.iter().map(|it| layout.unit(*it)).chain([renewal]).collect(),
-        vec![layout.unit(Component::ApiServer)],
-    ];
-    let units = batches.concat();
-    let path = |unit: &str| format!("{UNITS}/{unit}");
-    let files = units.iter().map(|it| path(it).into()).collect();
-    let facts = host.facts(FactsRequest { files, ..FactsRequest::default() }).await?;
-    let found = units.iter().zip(&facts.files).filter(|it| it.1.kind() != file::Kind::Absent);
-    let present: Vec<String> = found.map(|it| it.0.clone()).collect();
-    for batch in &batches {
-        let batch = batch.iter().filter(|it| present.contains(it));
-        all_ok(join_all(batch.map(|it| stop(host, it))).await)?;
-    }
-    for unit in &present {
-        host.service(Action::Disable, unit).await?;
-    }
-    if !present.is_empty() {
-        let paths: Vec<_> = present.iter().map(|it| path(it)).collect();
-        remove_all(host, &paths).await?;
-        host.service(Action::ReadUnits, "").await?;
-    }
-    // An environment file is written before its unit, so an interrupted run may have left it without a unit.
-    let rest: Vec<_> = units.iter().flat_map(|it| [environment_path(it), stamp_path(it)]).collect();
-    remove_all(host, &rest).await
-}
-
-async fn stop(host: &Locked, unit: &str) -> Result<(), HostError> {
-    // systemd lists a unit that it had to kill, even when its file is gone.
-    if host.service(Action::Stop, unit).await?.is_some_and(|it| it.active == "failed") {
-        host.service(Action::ResetFailed, unit).await?;
-    }
-    Ok(())
-}
-
-async fn remove_all(host: &Locked, paths: &[String]) -> Result<(), HostError> {
-    all_ok(join_all(paths.iter().map(|it| host.remove(it, false))).await).map(drop)
 }

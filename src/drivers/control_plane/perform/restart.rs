@@ -17,7 +17,7 @@ use crate::drivers::control_plane::layout::{HostLayout, Wanted};
 use crate::drivers::control_plane::observe::content;
 use crate::drivers::control_plane::observe::readiness::{Server, hangs};
 use crate::drivers::control_plane::{ControlPlane, HostObservation};
-use crate::drivers::services::prepare_start;
+use crate::drivers::services::{UNITS, prepare_start};
 use crate::engine::{FleetKey, most_severe};
 
 /// Extra seconds for systemd, in addition to the time that a service may take to stop.
@@ -364,7 +364,7 @@ async fn make_directories(host: &Locked, layout: &HostLayout) -> Result<(), Host
     let server = crate::drivers::control_plane::layout::user(Component::ApiServer);
     let (log, units) = tokio::join!(
         host.make_directory(layout.log(), 0o700, (server, server), true),
-        host.make_directory(crate::drivers::control_plane::layout::UNITS, 0o755, ("", ""), true)
+        host.make_directory(UNITS, 0o755, ("", ""), true)
     );
     log.and(units).map(drop)
 }

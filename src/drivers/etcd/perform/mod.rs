@@ -26,7 +26,7 @@ use super::journal::{HostState, first_ids};
 use super::layout::{HostLayout, USER};
 use super::observe::members::request_error;
 use crate::drivers::journal::Journal as _;
-use crate::drivers::services::write_unit;
+use crate::drivers::services::{UNITS, write_unit};
 use crate::drivers::write_record;
 use crate::engine::{FleetKey, most_severe};
 
@@ -360,7 +360,7 @@ impl EtcdCluster<'_> {
 async fn make_directories(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
     let (user, units) = tokio::join!(
         host.ensure_user(USER, USER, layout.data_dir()),
-        host.make_directory("/etc/systemd/system", 0o755, ("", ""), true)
+        host.make_directory(UNITS, 0o755, ("", ""), true)
     );
     user.and(units)?;
     for path in layout.data_dirs() {

@@ -11,7 +11,7 @@ use crate::drivers::etcd::journal::HostState;
 use crate::drivers::etcd::layout::is_certificate;
 use crate::drivers::etcd::observe::consumers::Consumers;
 use crate::drivers::journal::Journal as _;
-use crate::drivers::services::{remove_service, remove_service_by};
+use crate::drivers::services::{remove_service, remove_services};
 use crate::drivers::{record_name, remove_own_files};
 use crate::engine::{Answers, FleetKey, most_severe};
 
@@ -85,7 +85,7 @@ impl EtcdCluster<'_> {
                 remove_service(&host, &self.run_config.renewal(layout).unit()).await?;
                 remove_service(&host, &super::space::unit(name)).await?;
                 // No graceful shutdown is needed: clients have no requests to finish, and etcd's data is always consistent.
-                remove_service_by(&host, &layout.unit(), Action::End).await?;
+                remove_services(&host, &[vec![layout.unit()]], Action::End).await?;
                 let member =
                     observations.get(&key).and_then(|it| it.host_state.member).unwrap_or_default();
                 if data == Data::Deleted {

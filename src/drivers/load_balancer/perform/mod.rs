@@ -23,7 +23,7 @@ use super::checks::confinement;
 use super::checks::conflicts::ADDRESS_PROBE_TIME;
 use super::layout::HostLayout;
 use super::observe::HostObservation;
-use crate::drivers::services::write_unit;
+use crate::drivers::services::{UNITS, write_unit};
 use crate::drivers::{
     Act, record_name, remove_own_files, remove_service, run_service, write_record,
 };
@@ -279,7 +279,7 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
         // After a reboot, this node would run VRRP on the new network, where it cannot hear a holder that has not moved yet.
         host.service(Action::Disable, &it.layout.keepalived_unit()).await?;
     }
-    host.make_directory("/etc/systemd/system", 0o755, ("", ""), true).await?;
+    host.make_directory(UNITS, 0o755, ("", ""), true).await?;
     for file in wanted.files() {
         if wanted.units.iter().any(|unit| unit.path == file.path) {
             write_unit(host, file.clone()).await?;

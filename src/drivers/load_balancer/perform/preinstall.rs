@@ -11,6 +11,7 @@ use crate::drivers::load_balancer::KIND;
 use crate::drivers::load_balancer::layout::{engine_units, hook_unit, keepalived_unit};
 use crate::drivers::load_balancer::observe::host_facts::{KEEPALIVED, packages, program};
 use crate::drivers::ownership::called;
+use crate::drivers::services::unit_path;
 
 /// The distribution's own HAProxy unit.
 const HAPROXY: &str = "haproxy.service";
@@ -48,7 +49,7 @@ fn paths(name: &ClusterName, files: &Files) -> Vec<String> {
         paths.extend([program(engine), files.proxy(engine), files.good(engine)]);
         units.extend(engine_units(engine, name));
     }
-    paths.extend(units.iter().map(|it| format!("/etc/systemd/system/{it}")));
+    paths.extend(units.iter().map(|it| unit_path(it)));
     paths
 }
 
