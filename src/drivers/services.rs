@@ -11,7 +11,7 @@ use host::{File, HostError, Locked};
 
 use super::batch::all_ok;
 
-/// The directory of the units.
+/// The directory of systemd unit files.
 pub(super) const UNITS: &str = "/etc/systemd/system";
 
 /// The unit of containerd. The unit of the kubelet starts it at boot.
@@ -151,8 +151,9 @@ pub async fn remove_service(host: &Locked, unit: &str) -> Result<(), HostError> 
     remove_services(host, &[vec![unit.to_owned()]], Action::Stop).await
 }
 
-/// Removes services like [`remove_service`], and reloads systemd only once. The action `stop` stops one batch after the other, and the
-/// units of a batch concurrently.
+/// Removes several services like [`remove_service`], but reloads systemd only once.
+///
+/// The batches are stopped in order, and the units within a batch at the same time. `stop` is the action that stops each unit.
 pub(super) async fn remove_services(
     host: &Locked,
     batches: &[Vec<String>],
@@ -181,7 +182,7 @@ pub(super) async fn remove_services(
     remove_files(host, &rest).await
 }
 
-/// Stops a unit and clears its failure. systemd lists a unit that it had to kill, even when its file is gone.
+/// Stops a unit, and resets it if it ends up in the state `failed`. Otherwise systemd would still list it after its file is removed.
 async fn stop_and_forget(host: &Locked, unit: &str, stop: Action) -> Result<(), HostError> {
     if host.service(stop, unit).await?.is_some_and(|it| it.active == "failed") {
         host.service(Action::ResetFailed, unit).await?;
