@@ -82,7 +82,8 @@ impl Outcome {
     pub fn figures(&self) -> String {
         let failed = self.during.failed + self.after.failed;
         // Such a pause ends with the fault, so it is no time of recovery.
-        if !self.cell.is_observable() && FAULT.as_secs_f64() - 0.5 < self.api_pause() {
+        let lasts_whole_fault = duration(self.cell).as_secs_f64() - 0.5 < self.api_pause();
+        if !self.cell.is_observable() && lasts_whole_fault {
             return format!("whole fault / {failed}");
         }
         format!("{:.1} / {:.1} / {failed}", self.api_pause(), self.controller_pause())
@@ -113,6 +114,11 @@ impl Outcome {
         found.extend(self.illness.iter().map(|it| format!("the cluster stays unhealthy:\n{it}")));
         found.iter().map(|violation| format!("{}: {violation}", self.cell)).collect()
     }
+}
+
+/// Returns the shortest time for which the fault of a cell lasts.
+fn duration(cell: Cell) -> Duration {
+    if cell.is_lossy() { LOSS } else { FAULT }
 }
 
 fn api_pause(lap: &Lap) -> f64 {
@@ -187,7 +193,7 @@ fn try_cell(on: &Stacked, topology: &Topology<'_>, proxy: Proxy, cell: Cell) -> 
     // New clients spread over all API servers. The old ones have left the hosts of earlier faults.
     let mut clients = Clients::start(&topology.kubeconfig, &Place::Outside);
     let holder = victim.suffer(cell.fault, || {
-        sleep(if cell.is_lossy() { LOSS } else { FAULT });
+        sleep(duration(cell));
         if cell.is_observable() {
             clients.await_progress();
         }
