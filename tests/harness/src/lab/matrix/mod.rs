@@ -81,8 +81,8 @@ impl Outcome {
     /// Returns the longest pause of the API and that of a controller in seconds, and the number of failed writes.
     pub fn figures(&self) -> String {
         let failed = self.during.failed + self.after.failed;
-        // Such a pause ends with the fault, so it is no time of recovery.
-        let lasts_whole_fault = duration(self.cell).as_secs_f64() - 0.5 < self.api_pause();
+        let lasts_whole_fault = minimum_duration(self.cell).as_secs_f64() - 0.5 < self.api_pause();
+        // Without a failover, the pause only shows how long the test kept the fault in place.
         if !self.cell.is_observable() && lasts_whole_fault {
             return format!("whole fault / {failed}");
         }
@@ -116,8 +116,8 @@ impl Outcome {
     }
 }
 
-/// Returns the shortest time for which the fault of a cell lasts.
-fn duration(cell: Cell) -> Duration {
+/// Returns how long the test keeps a fault in place before it waits for the clients to make progress.
+fn minimum_duration(cell: Cell) -> Duration {
     if cell.is_lossy() { LOSS } else { FAULT }
 }
 
@@ -193,7 +193,7 @@ fn try_cell(on: &Stacked, topology: &Topology<'_>, proxy: Proxy, cell: Cell) -> 
     // New clients spread over all API servers. The old ones have left the hosts of earlier faults.
     let mut clients = Clients::start(&topology.kubeconfig, &Place::Outside);
     let holder = victim.suffer(cell.fault, || {
-        sleep(duration(cell));
+        sleep(minimum_duration(cell));
         if cell.is_observable() {
             clients.await_progress();
         }
