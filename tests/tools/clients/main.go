@@ -5,7 +5,8 @@
 // For an empty line on its standard input, it prints the measurements since the previous one as JSON. For the line "await", it prints
 // an empty line once every client has made progress again, or after a minute.
 //
-// With -write, -fill, -watch or -get, the program runs one of the loads in load.go instead.
+// With -write, -fill, -watch or -get, the program runs one of the loads in load.go instead. With -clear, it only deletes what earlier
+// clients have left behind.
 package main
 
 import (
@@ -72,6 +73,7 @@ func main() {
 	mebibytes := flag.Int("fill", 0, "only create this many MiB of objects")
 	watches := flag.Int("watch", 0, "only hold this many idle watches")
 	uri := flag.String("get", "", "only send this request, and fail if it is refused")
+	clears := flag.Bool("clear", false, "only delete the objects of earlier clients")
 	if flag.Parse(); flag.NArg() != 1 {
 		log.Fatal("usage: clients [-slow] [-server URL | -node NAME] KUBECONFIG")
 	}
@@ -84,6 +86,9 @@ func main() {
 	}
 	meter := newMeter()
 	switch {
+	case *clears:
+		deleteLeftovers(connect(config))
+		return
 	case *writeFor != 0:
 		measureWrites(config, *writeFor)
 		return
@@ -185,6 +190,25 @@ func create(client *rest.RESTClient, path, name, fields string) {
 			log.Fatalf("%s: %v", path, err)
 		}
 		time.Sleep(probePause)
+	}
+}
+
+// deleteLeftovers deletes all objects of the writers' kinds in the default namespace, and the pods and events of the probes. Each run
+// leaves annotations on the writers' objects, so without this a write would cost more with every run.
+func deleteLeftovers(client *rest.RESTClient) {
+	paths := []string{core + "pods", core + "events"}
+	for _, kind := range kinds {
+		paths = append(paths, kind.path)
+	}
+	deadline := time.Now().Add(startLimit)
+	for _, path := range paths {
+		poll(func() bool {
+			_, err := send(client.Delete().AbsPath(path), writeLimit)
+			if err != nil && time.Now().After(deadline) {
+				log.Fatalf("%s: %v", path, err)
+			}
+			return err == nil
+		})
 	}
 }
 

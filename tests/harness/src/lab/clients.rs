@@ -66,6 +66,11 @@ pub fn program() -> &'static str {
     PATH.trim()
 }
 
+/// Deletes the objects of earlier clients, which grow with each run. No clients may be running.
+pub fn delete_leftovers(kubeconfig: &Path) {
+    run(program(), &["-clear", kubeconfig.to_str().unwrap()]).unwrap();
+}
+
 impl Clients {
     /// Starts the clients, and waits until all of them work.
     pub fn start(kubeconfig: &Path, place: &Place) -> Self {

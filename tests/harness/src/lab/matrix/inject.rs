@@ -11,6 +11,7 @@ use super::cells::{Damage, Fault, Illness, Link, Mishap, Proxy, Unit};
 use crate::lab::availability::Topology;
 use crate::lab::cgroup;
 use crate::lab::program::run;
+use crate::processes::until_within;
 
 /// The directory of the member's data.
 const DATA: &str = "/var/lib/etcd/prod";
@@ -23,6 +24,9 @@ const FIFTH: &str = "numgen random mod 100 < 20";
 
 /// The memory that a host may use beyond what its processes have, in MiB.
 const SPARE_MEMORY: u64 = 200;
+
+/// The time in which systemd must have restarted a unit that has exited.
+const RESTART_LIMIT: Duration = Duration::from_secs(10);
 
 /// A host that gets a fault.
 pub(super) struct Victim<'a> {
@@ -58,8 +62,9 @@ impl Victim<'_> {
     }
 
     fn fall_ill<T>(&self, unit: Unit, illness: Illness, observe: impl FnOnce() -> T) -> T {
-        let processes = self.processes(unit);
-        assert!(!processes.is_empty(), "{unit:?} does not run");
+        // A controller that has lost its lease in the previous cell exits up to 10 s later, so systemd may be about to restart it.
+        let running = || Some(self.processes(unit)).filter(|processes| !processes.is_empty());
+        let processes = until_within(RESTART_LIMIT, &format!("{unit:?} runs"), running);
         let signal = |signal| {
             for process in &processes {
                 // The process may have exited.

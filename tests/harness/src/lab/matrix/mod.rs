@@ -18,7 +18,7 @@ use self::cells::{Kind, Unit};
 use self::inject::Victim;
 use crate::engine::Engine;
 use crate::lab::availability::Topology;
-use crate::lab::clients::{Clients, Lap, Place};
+use crate::lab::clients::{self, Clients, Lap, Place};
 use crate::lab::stacked::Stacked;
 use crate::paths;
 use crate::processes::within;
@@ -93,14 +93,18 @@ impl Outcome {
     pub fn violations(&self) -> Vec<String> {
         let mut found = Vec::new();
         let is_lossy = self.cell.is_lossy();
-        let exceeds = |pause: f64, limit: f64| {
-            self.cell.is_observable() && pause >= if is_lossy { STALL_LIMIT } else { limit }
+        // Without a failover, the clients wait for the end of the fault. They must still recover in time after that.
+        let (api, controllers) = if self.cell.is_observable() {
+            (self.api_pause(), self.controller_pause())
+        } else {
+            (api_pause(&self.after), controller_pause(&self.after))
         };
-        if exceeds(self.api_pause(), ANSWER_LIMIT) {
-            found.push(format!("the API did not answer for {:.1} s", self.api_pause()));
+        let limit = |usual| if is_lossy { STALL_LIMIT } else { usual };
+        if limit(ANSWER_LIMIT) <= api {
+            found.push(format!("the API did not answer for {api:.1} s"));
         }
-        if exceeds(self.controller_pause(), CONTROLLER_LIMIT) {
-            found.push(format!("a controller paused for {:.1} s", self.controller_pause()));
+        if limit(CONTROLLER_LIMIT) <= controllers {
+            found.push(format!("a controller paused for {controllers:.1} s"));
         }
         if is_lossy && self.during.writes < 3 * self.during.failed {
             found.push("more than a third of the writes failed".to_owned());
@@ -188,6 +192,8 @@ fn choose_host(on: &Topology<'_>, cell: Cell) -> usize {
 fn try_cell(on: &Stacked, topology: &Topology<'_>, proxy: Proxy, cell: Cell) -> Outcome {
     let (host, began) = (choose_host(topology, cell), Instant::now());
     let victim = Victim { on: topology, host, proxy };
+    // The last cell must put no more load on the cluster than the first.
+    clients::delete_leftovers(&topology.kubeconfig);
     victim.prepare(cell.fault);
     roles::arrange(topology, host, cell.roles());
     // New clients spread over all API servers. The old ones have left the hosts of earlier faults.
