@@ -39,15 +39,16 @@ pub(crate) fn machine() -> Result<String> {
     let version = Engine::Terraform.command().arg("version").output()?.stdout;
     let version = String::from_utf8(version)?;
     let version = version.lines().next().unwrap_or_default();
-    let cores = thread::available_parallelism()?;
-    Ok(format!("{version}, {cores} cores, {}", processor()?))
+    Ok(format!("{version}, {}", processor()?))
 }
 
-/// Returns the model of the processor, or its architecture if Linux names no model, as on arm64.
-fn processor() -> Result<String> {
+/// Returns the number of cores and their model, or their architecture if Linux names no model, as on arm64.
+pub(crate) fn processor() -> Result<String> {
+    let cores = thread::available_parallelism()?;
     let all = fs::read_to_string("/proc/cpuinfo")?;
     let model = all.lines().find_map(|it| it.strip_prefix("model name")?.split_once(": "));
-    Ok(model.map_or(std::env::consts::ARCH, |(_, model)| model).to_owned())
+    let model = model.map_or(std::env::consts::ARCH, |(_, model)| model);
+    Ok(format!("{cores} cores, {model}"))
 }
 
 /// Returns the directory for the logs of a benchmark, such as `target/bench/operations`.

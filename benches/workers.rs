@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::{API_CERTIFICATE, Cluster};
 use crate::comparison::load;
+use crate::floor::processor;
 use crate::machines::Machines;
 use crate::report::{Result, median, memory, report};
 
@@ -43,8 +44,9 @@ const SERVER: &str = "10.77.0.10";
 
 pub(crate) fn main() -> Result<()> {
     let mut table = format!(
-        "Load average {} before it began; one apply of each operation, and the median of {PLANS} plans.\n\n\
+        "{}, load average {} before it began; one apply of each operation, and the median of {PLANS} plans.\n\n\
          | workers | join | plan | plan, {} ms | upgrade | memory |\n| ---: | ---: | ---: | ---: | ---: | ---: |\n",
+        processor()?,
         load()?,
         ROUND_TRIP.as_millis()
     );
