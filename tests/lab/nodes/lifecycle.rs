@@ -41,7 +41,9 @@ fn runs_cluster_example() {
     join::joins_by_kubeadm(&mut env, 2);
     lab.ssh(1, "ctr namespaces create moby");
     lose_shim(&env, 1, "shim-of-docker");
+    lose_races(&env, 1);
     env.example().run_on_state("destroy", &["-auto-approve"]).succeeds();
+    lab.ssh(1, "ls /root/lost-umount /root/lost-ctr");
     is_clean(&env, 0);
     // containerd and Docker's shim must survive the destroy. On such a host, the shims of pods may remain too.
     lab.ssh(1, "systemctl is-active containerd && systemctl stop containerd");
@@ -189,6 +191,18 @@ fn lose_shim(env: &NodesEnv<'_>, host: usize, name: &str) {
     env.on.lab.ssh(host, &script);
     let members = env.on.lab.ssh(host, "systemctl status --lines=0 containerd");
     assert!(members.contains(name), "{members}");
+}
+
+/// Makes each mount and container disappear just before the provider removes it, as if containerd had been faster. Leaves the
+/// file `/root/lost-PROGRAM` when that has happened.
+fn lose_races(env: &NodesEnv<'_>, host: usize) {
+    for (program, removal) in [("umount", "--*"), ("ctr", "*containers?delete*")] {
+        let real = format!(r#"/usr/bin/{program} "$@""#);
+        let race = format!("{real} && touch /root/lost-{program}");
+        let script = format!("#!/bin/sh\ncase $* in {removal}) {race} ;; esac\nexec {real}");
+        let path = format!("/usr/local/sbin/{program}");
+        env.on.lab.ssh(host, &format!("echo '{script}' >{path} && chmod +x {path}"));
+    }
 }
 
 #[track_caller]

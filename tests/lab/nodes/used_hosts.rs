@@ -94,6 +94,14 @@ fn leaves(env: &mut NodesEnv<'_>) {
     );
     env.pool["drain"] = json!({ "force": true });
     env.nodes(&BOTH[..1]);
+    env.on.ssh(
+        2,
+        &format!(
+            "systemd-run --unit=reader --service-type=exec --working-directory={volume} sleep 1d"
+        ),
+    );
+    env.apply_fails(&format!("{volume}: target is busy"));
+    env.on.ssh(2, "systemctl stop reader");
     env.example().apply_until_clean();
 }
 

@@ -44,11 +44,9 @@ pub(crate) async fn clean(
     registries::remove(host).await?;
     release_runtime(host, config, layout).await?;
     let state = state_paths(host).await?;
-    // Unmount volumes first, or deleting the state directory would delete their data. List the mounts again each time, because one
-    // unmount may remove several.
-    while let Some(target) = last_mount(host, &state).await? {
-        run(host, Program::Umount, "", &["--", &target]).await?;
-    }
+    // Unmount volumes first, or deleting the state directory would delete their data.
+    let unmount = async |target: String| run(host, Program::Umount, "", &["--", &target]).await;
+    remove_all(|| mounts(host, &state), unmount).await?;
     for path in state.iter().map(String::as_str).chain([paths::CONFIG, paths::SYSCTL]) {
         host.remove(path, true).await?;
     }
@@ -120,8 +118,31 @@ async fn remove_containers(
         // below.
         let _ = ctr(host, config, layout, &["tasks", "delete", "--force", task]).await;
     }
-    for container in ctr(host, config, layout, &["containers", "list", "--quiet"]).await?.lines() {
-        ctr(host, config, layout, &["containers", "delete", container]).await?;
+    let list = async || {
+        let listed = ctr(host, config, layout, &["containers", "list", "--quiet"]).await?;
+        Ok(listed.lines().map(str::to_owned).collect())
+    };
+    let delete = async |id: String| ctr(host, config, layout, &["containers", "delete", &id]).await;
+    remove_all(list, delete).await
+}
+
+/// Removes the last listed item until the list is empty. A failed removal is an error only if the item is still listed, because
+/// containerd removes the remains of pods too, for example just after its restart.
+async fn remove_all<List, Removal>(
+    list: impl Fn() -> List,
+    remove: impl Fn(String) -> Removal,
+) -> Result<(), HostError>
+where
+    List: Future<Output = Result<Vec<String>, HostError>>,
+    Removal: Future<Output = Result<String, HostError>>,
+{
+    let mut listed = list().await?;
+    while let Some(item) = listed.pop() {
+        let removed = remove(item.clone()).await;
+        listed = list().await?;
+        if listed.contains(&item) {
+            removed?;
+        }
     }
     Ok(())
 }
@@ -135,8 +156,8 @@ async fn end_shims_at_stop(host: &Locked, unit: &str) -> Result<(), HostError> {
     host.service(Action::ReadUnits, "").await.map(drop)
 }
 
-/// Returns the last mount point that belongs to pods, or is below one of the `state` paths.
-async fn last_mount(host: &Locked, state: &[String]) -> Result<Option<String>, HostError> {
+/// Returns the mount points that belong to pods or are below one of the `state` paths, oldest first.
+async fn mounts(host: &Locked, state: &[String]) -> Result<Vec<String>, HostError> {
     let listed = run(host, Program::Findmnt, "", &["--json", "--list", "--output=TARGET"]).await?;
     let listed: Mounts = serde_json::from_str(&listed).map_err(|it| HostError::Failed {
         host: host.name().clone(),
@@ -149,8 +170,8 @@ async fn last_mount(host: &Locked, state: &[String]) -> Result<Option<String>, H
         target.contains(&format!("{}/", paths::STATE))
             || state.iter().any(|path| target.starts_with(&format!("{path}/")))
     };
-    let mut targets = listed.filesystems.into_iter().map(|it| it.target);
-    Ok(targets.rfind(|it| is_in_state(it) || parts.iter().any(|part| it.contains(part))))
+    let targets = listed.filesystems.into_iter().map(|it| it.target);
+    Ok(targets.filter(|it| is_in_state(it) || parts.iter().any(|part| it.contains(part))).collect())
 }
 
 /// Runs the containerd client `ctr` in the Kubernetes namespace. Uses the client of the running containerd, which differs from
