@@ -149,7 +149,7 @@ fn prefers_releases_to_packages() {
     }
     let unit = Node::with(|_| {}).file(paths::RUNTIME_UNIT);
     assert!(!unit.contains("Environment=") && !unit.contains("/usr/local/lib/ha"), "{unit}");
-    assert!(with_shims_killed_on_stop(&unit).contains("KillMode=mixed"));
+    assert!(with_shims_killed_on_stop(&unit).contains("KillMode=mixed\nTimeoutStopSec=10s\n"));
 }
 
 #[test]
