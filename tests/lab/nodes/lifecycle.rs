@@ -193,8 +193,8 @@ fn lose_shim(env: &NodesEnv<'_>, host: usize, name: &str) {
     assert!(members.contains(name), "{members}");
 }
 
-/// Makes each mount and container disappear just before the provider removes it, as if containerd had been faster. Leaves the
-/// file `/root/lost-PROGRAM` when that has happened.
+/// Simulates a containerd that removes each mount and container before the provider does. Wrappers of `umount` and `ctr` run each
+/// removal twice, so the provider sees the second attempt fail. They create `/root/lost-umount` and `/root/lost-ctr` as proof.
 fn lose_races(env: &NodesEnv<'_>, host: usize) {
     for (program, removal) in [("umount", "--*"), ("ctr", "*containers?delete*")] {
         let real = format!(r#"/usr/bin/{program} "$@""#);

@@ -126,8 +126,10 @@ async fn remove_containers(
     remove_all(list, delete).await
 }
 
-/// Removes the last listed item until the list is empty. A failed removal is an error only if the item is still listed, because
-/// containerd removes the remains of pods too, for example just after its restart.
+/// Removes all mounts or containers that `list` returns. It begins with the last, because a nested mount is listed after its parent.
+///
+/// The list is read again after each removal: one unmount may remove several mounts, and containerd may clean up at the same time, for
+/// example after its restart. A failed removal is an error only if the mount or container still exists.
 async fn remove_all<List, Removal>(
     list: impl Fn() -> List,
     remove: impl Fn(String) -> Removal,
@@ -156,7 +158,7 @@ async fn end_shims_at_stop(host: &Locked, unit: &str) -> Result<(), HostError> {
     host.service(Action::ReadUnits, "").await.map(drop)
 }
 
-/// Returns the mount points that belong to pods or are below one of the `state` paths, oldest first.
+/// Returns the mount points that belong to pods or are below one of the `state` paths, in the order of the mount table.
 async fn mounts(host: &Locked, state: &[String]) -> Result<Vec<String>, HostError> {
     let listed = run(host, Program::Findmnt, "", &["--json", "--list", "--output=TARGET"]).await?;
     let listed: Mounts = serde_json::from_str(&listed).map_err(|it| HostError::Failed {

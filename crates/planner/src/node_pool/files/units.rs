@@ -158,8 +158,8 @@ pub fn release_of_client<'a>(
 
 /// Rewrites the containerd unit so that stopping the service also kills its shims. Used on a host that leaves the pool.
 ///
-/// The timeout is short, because systemd sometimes misses the end of a killed process and then waits for the whole timeout. This was
-/// seen with cgroup v1 in a container.
+/// Also shortens the stop timeout. In a container with cgroup v1, systemd may not notice that a killed shim has exited, and then waits
+/// until the timeout expires.
 #[must_use]
 pub fn with_shims_killed_on_stop(runtime_unit: &str) -> String {
     runtime_unit.replace("\nKillMode=process\n", "\nKillMode=mixed\nTimeoutStopSec=10s\n")
