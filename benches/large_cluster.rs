@@ -79,7 +79,7 @@ impl LargeCluster {
         let control_plane = self.encryption_key.map(|key| {
             format!(
                 "resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{KUBERNETES}\"\n  endpoint = \"{}:{PORT}\"\n  \
-                 etcd = ha_etcd_cluster.this.access\n  rotations = {{ encryption_key = {key} }}\n  nodes = {{\n{}  }}\n}}\n\
+                 etcd = ha_etcd_cluster.this.access\n  recovery_recipients = []\n  rotations = {{ encryption_key = {key} }}\n  nodes = {{\n{}  }}\n}}\n\
                  resource \"ha_kubeconfig_file\" \"admin\" {{\n  control_plane = ha_control_plane.this.access\n  path = \"{}\"\n}}\n",
                 on.address("a"),
                 on.element("a", on.address("a")),

@@ -51,7 +51,7 @@ pub(crate) fn control_plane(on: &ControlPlaneEnv) -> String {
     format!(
         "resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{KUBERNETES}\"\n  \
          endpoint = \"{}:{PORT}\"\n  etcd = ha_etcd_cluster.this.access\n  deletion_protection = false\n  \
-         nodes = {{\n{nodes}  }}\n}}\n",
+         recovery_recipients = []\n  nodes = {{\n{nodes}  }}\n}}\n",
         on.address("a")
     )
 }

@@ -3,7 +3,7 @@
 #
 #     terraform init
 #     terraform apply -var 'hosts={ a = "10.0.0.11", b = "10.0.0.12", c = "10.0.0.13" }' -var virtual_ip=10.0.0.100/24 \
-#       -var 'nodes={ w1 = "10.0.0.31", w2 = "10.0.0.32" }'
+#       -var 'nodes={ w1 = "10.0.0.31", w2 = "10.0.0.32" }' -var 'recovery_recipients=["age1…"]'
 #     curl http://10.0.0.31:30080/hostname
 
 terraform {
@@ -66,6 +66,7 @@ module "control_plane" {
   trust_previous_ca      = var.trust_previous_ca
   etcd_trust_previous_ca = var.trust_previous_ca
 
+  recovery_recipients = var.recovery_recipients
   deletion_protection = var.deletion_protection
 }
 

@@ -14,6 +14,8 @@
 #
 # where hosts.tfvars contains at least
 #
+#     recovery_recipients = ["age1…"]
+#
 #     hosts = {
 #       a = { address = "10.0.0.11", server_id = 4711 }
 #       b = { address = "10.0.0.12", server_id = 4712 }
@@ -71,6 +73,7 @@ module "control_plane" {
     }
   }
 
+  recovery_recipients = var.recovery_recipients
   deletion_protection = var.deletion_protection
 }
 

@@ -62,7 +62,10 @@ module "control_plane" {
   }
   restore = var.restore
 
-  # This is only a trial, so a destroy deletes all data, except for old data that a restore has set aside.
+  # This is only a trial, so the keys need no copy.
+  recovery_recipients = []
+
+  # A destroy deletes all data, except for old data that a restore has set aside.
   deletion_protection = false
   on_destroy          = "purge"
 }

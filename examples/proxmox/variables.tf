@@ -59,9 +59,8 @@ variable "ssh_public_key" {
 }
 
 variable "recovery_recipients" {
-  description = "age public keys to which the output `recovery_bundle` is encrypted."
+  description = "age public keys (`age1…`). A snapshot and the private key of one of them recover the cluster. Create a key with `age-keygen -o key.txt`, which prints the public key."
   type        = list(string)
-  default     = []
 }
 
 variable "deletion_protection" {

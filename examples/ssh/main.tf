@@ -9,6 +9,8 @@
 #     hosts      = { a = "10.0.0.11", b = "10.0.0.12", c = "10.0.0.13", lb1 = "10.0.0.21", lb2 = "10.0.0.22" }
 #     virtual_ip = "10.0.0.100/24"
 #
+#     recovery_recipients = ["age1…"]
+#
 # Add a name to `members` to grow the control plane, remove one to shrink it; change an address in `hosts` to replace a host.
 
 terraform {
@@ -70,6 +72,7 @@ module "control_plane" {
   restore = var.restore
 
   lost_hosts          = var.lost_hosts
+  recovery_recipients = var.recovery_recipients
   deletion_protection = var.deletion_protection
 }
 

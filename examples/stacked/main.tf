@@ -2,7 +2,8 @@
 # virtual IP that clients use. It tolerates the loss of any one host.
 #
 #     terraform init
-#     terraform apply -var 'hosts={ a = "10.0.0.11", b = "10.0.0.12", c = "10.0.0.13" }' -var virtual_ip=10.0.0.100/24
+#     terraform apply -var 'hosts={ a = "10.0.0.11", b = "10.0.0.12", c = "10.0.0.13" }' -var virtual_ip=10.0.0.100/24 \
+#       -var 'recovery_recipients=["age1…"]'
 
 terraform {
   required_version = ">= 1.11"
@@ -45,6 +46,7 @@ module "control_plane" {
   service_through_load_balancer = true
 
   lost_hosts          = var.lost_hosts
+  recovery_recipients = var.recovery_recipients
   deletion_protection = var.deletion_protection
 }
 

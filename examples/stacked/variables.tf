@@ -61,6 +61,11 @@ variable "lost_hosts" {
   default     = []
 }
 
+variable "recovery_recipients" {
+  description = "age public keys (`age1…`). A snapshot and the private key of one of them recover the cluster. Create a key with `age-keygen -o key.txt`, which prints the public key."
+  type        = list(string)
+}
+
 variable "deletion_protection" {
   description = "If `true`, the etcd cluster and the control plane cannot be destroyed."
   type        = bool

@@ -151,10 +151,9 @@ variable "backup" {
 }
 
 variable "recovery_recipients" {
-  description = "age public keys (`age1…`) to which the output `recovery_bundle` is encrypted. Keep a copy of that output outside the cluster. While the list is empty, a plan that creates or changes the control plane shows a warning."
+  description = "age public keys (`age1…`) to which the keys of the control plane are encrypted. A snapshot and the private key of one of them recover the cluster. A plan fails until you set this. With `[]`, the keys exist only on the hosts."
   type        = list(string)
-  default     = []
-  nullable    = false
+  default     = null
 }
 
 variable "lost_hosts" {

@@ -34,6 +34,7 @@ module "it" {{
   etcd_version        = "{ETCD}"
   kubernetes_version  = "{KUBERNETES}"
   endpoint            = "api.example.test:6443"
+  recovery_recipients = []
   hosts               = {{ a = {{ address = "{node}" }}, lb1 = {{ address = "{first}" }}, lb2 = {{ address = "{second}" }} }}
   etcd_members        = ["a"]
   control_plane_nodes = ["a"]

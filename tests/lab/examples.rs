@@ -30,6 +30,7 @@ pub(crate) fn example<'a>(on: &'a Cluster, dir: &'a str, hosts: &[(&str, usize)]
     it.variables.insert("ssh_private_key_file", on.lab.key().display().to_string());
     it.variables.insert("ssh_known_hosts_file", on.lab.known_hosts().display().to_string());
     it.variables.insert("kubeconfig", cluster.at.path("kubeconfig").display().to_string());
+    it.variables.insert("recovery_recipients", "[]".to_owned());
     it.variables.insert("deletion_protection", "false".to_owned());
     it
 }

@@ -92,6 +92,8 @@ module "cluster" {{
   kubernetes_version = "{KUBERNETES}"
   endpoint           = local.endpoint
 
+  recovery_recipients = []
+
   hosts = {{ for key, it in terraform_data.machine : key => {{ address = it.output, instance_id = it.id }} }}
 
   load_balancer_nodes = keys(local.machines)

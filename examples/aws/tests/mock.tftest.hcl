@@ -85,6 +85,8 @@ variables {
     c  = { role = "control-plane", zone = "c", image = "ami-11111111" }
     w1 = { role = "worker", zone = "a", image = "ami-11111111" }
   }
+
+  recovery_recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"]
 }
 
 run "plans_with_unknown_addresses" {

@@ -41,6 +41,8 @@ variables {
   machines = {
     a = { role = "control-plane", zone = "a", image = "ami-11111111" }
   }
+
+  recovery_recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"]
 }
 
 run "plans_one_machine" {

@@ -52,6 +52,8 @@ variables {
     c  = { role = "control-plane", location = "fsn1", address = "10.0.1.13", image = "debian-12" }
     w1 = { role = "worker", location = "fsn1", address = "10.0.1.21", image = "debian-12" }
   }
+
+  recovery_recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"]
 }
 
 run "plans_with_unknown_addresses" {

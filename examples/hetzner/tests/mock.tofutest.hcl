@@ -35,6 +35,8 @@ variables {
   machines = {
     a = { role = "control-plane", location = "fsn1", address = "10.0.1.11", image = "debian-12" }
   }
+
+  recovery_recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"]
 }
 
 run "plans_one_machine" {

@@ -17,6 +17,8 @@ variables {
   endpoint            = "api.example.test:6443"
   deletion_protection = false
   on_destroy          = "purge"
+
+  recovery_recipients = []
 }
 
 run "starts_on_one_host" {

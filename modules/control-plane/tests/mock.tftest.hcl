@@ -21,6 +21,8 @@ variables {
   serving_private_keys_wo     = []
   webhook_kubeconfigs_wo      = {}
   registry_passwords_wo       = {}
+
+  recovery_recipients = []
 }
 
 run "plans_with_mocks" {

@@ -12,6 +12,8 @@ variables {
   endpoint           = "api.example.test:6443"
   hosts              = { a = { address = "127.20.0.21" } }
   addresses          = { a = "192.0.2.21" }
+
+  recovery_recipients = []
 }
 
 run "plans_no_pool_without_nodes" {

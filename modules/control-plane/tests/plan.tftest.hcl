@@ -14,6 +14,8 @@ variables {
     b = { address = "127.20.0.22", transport = "local", root = "/nonexistent/b" }
     c = { address = "127.20.0.23", transport = "local", root = "/nonexistent/c" }
   }
+
+  recovery_recipients = []
 }
 
 run "plans_with_defaults" {

@@ -56,13 +56,16 @@ async fn points_saved_plan_to_next_apply_when_last_keys_are_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn gives_standing_advice_only_for_create() {
+async fn lets_control_plane_without_recipients_be_destroyed() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
-    let mut config = plain("a1");
-    assert!(engine.plan_warnings(&machines, &config).await.contains("its keys have no backup"));
+    let mut config = with_own_bundle();
     engine.apply(&machines, Some(&config)).await.unwrap();
-    config["shutdown_delay"] = "7s".into();
-    assert!(!engine.plan_warnings(&machines, &config).await.contains("its keys have no backup"));
+    // Terraform makes this plan before a destroy. It must not remove the bundle either.
+    config["recovery_recipients"] = json!(null);
+    let warnings = engine.plan_warnings(&machines, &config).await;
+    assert!(warnings.contains("`recovery_recipients` is not set"), "{warnings}");
+    assert!(engine.has_empty_plan(&machines, Some(&config)).await);
+    engine.apply(&machines, None).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -68,7 +68,7 @@ impl Workspace {
         let terraform = &mut self.control_plane;
         let mut config = terraform.config(&json!({
             "name": "prod", "version": "1.34.4", "endpoint": "api.example.test:6443",
-            "shutdown_delay": "0s", "nodes": hosts(NODES),
+            "shutdown_delay": "0s", "nodes": hosts(NODES), "recovery_recipients": [],
         }));
         let access = self.etcd.stored.as_ref().unwrap().state.get("access").unwrap();
         let Datum::Map(all) = &mut config else { panic!("the configuration is not an object") };

@@ -63,7 +63,7 @@ impl ControlPlaneEnv {
         let nodes: String = nodes.iter().map(|it| element(it)).collect();
         let endpoint = format!("{}:{PORT}", self.address("a"));
         let (etcd, path) = (element("etcd"), self.path("kubeconfig"));
-        let more = with_gogc(more);
+        let more = with_recipients(&with_gogc(more));
         self.config(&format!(
             "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
              deletion_protection = false\n  on_destroy = \"purge\"\n  members = {{\n{etcd}  }}\n}}\n\
@@ -199,6 +199,14 @@ impl ControlPlaneEnv {
             }
         }
     }
+}
+
+/// Adds an empty `recovery_recipients` to the arguments of a control plane or of the module, unless they set it.
+pub fn with_recipients(arguments: &str) -> String {
+    if arguments.contains("recovery_recipients") {
+        return arguments.to_owned();
+    }
+    format!("{arguments}\n  recovery_recipients = []")
 }
 
 /// Adds [`gogc`] to the arguments of a control plane, for each component that they do not configure.

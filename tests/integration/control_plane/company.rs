@@ -28,6 +28,7 @@ module "it" {{
   etcd_version        = "{ETCD}"
   kubernetes_version  = "{KUBERNETES}"
   endpoint            = "{address}:8443"
+  recovery_recipients = []
   hosts               = {{ a = {{ address = "{address}", transport = "local", root = "{root}" }} }}
   deletion_protection = false
   shutdown_delay      = "0s"

@@ -64,7 +64,7 @@ fn configure(on: &ControlPlaneEnv, block: &str) {
          kubernetes_version = \"{KUBERNETES}\"\n  endpoint = \"{address}:{PORT}\"\n  \
          hosts = {{ a = {{ address = \"{address}\", transport = \"local\", root = \"{root}\" }} }}\n  \
          backup = {{ schedule = \"@yearly\", directory = \"/srv/etcd\", retention = {{ last = 9 }} }}\n  \
-         deletion_protection = false\n  on_destroy = \"purge\"",
+         recovery_recipients = []\n  deletion_protection = false\n  on_destroy = \"purge\"",
         address = on.address("a"),
         root = on.root("a").display()
     );

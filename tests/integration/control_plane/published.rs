@@ -34,6 +34,9 @@ module "control_plane" {
   etcd_version       = "@ETCD@"
   kubernetes_version = "@KUBERNETES@"
   endpoint           = "api.example.test:6443"
+
+  recovery_recipients = []
+
   hosts = {
     for at, name in ["a", "b", "c"] :
     name => { address = "127.20.0.2${at}", transport = "local", root = "/nonexistent/${name}" }
@@ -88,6 +91,7 @@ mod ci {
             let (usage, _) = usage.split_once("```").unwrap();
             fs::remove_file(on.path("provider.tf")).unwrap();
             on.config(usage);
+            fs::write(on.path("recovery.pub"), crate::control_plane::recovery::RECIPIENT).unwrap();
             symlink(repository.join("modules"), on.path("modules")).unwrap();
             for verb in ["get", "validate"] {
                 let mut command = on.bare();

@@ -90,8 +90,8 @@ mod soak {
     #[test]
     fn recovers_lost_nodes_from_bundle() {
         let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-        spec_with_bundle(&on, &[], "");
-        on.plan().prints("`recovery_recipients` is empty");
+        on.spec(&NODES, "recovery_recipients = null", "");
+        on.apply_fails().prints("`recovery_recipients` is not set").prints("age-keygen");
         spec_with_bundle(&on, &[RECIPIENT], "");
         on.apply_until_clean();
         on.kubectl("a", &["create", "secret", "generic", "cave", "--from-literal=word=Sesame"]);

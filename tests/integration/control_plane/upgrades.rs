@@ -65,6 +65,7 @@ module "control_plane" {{
   etcd_version        = "{etcd}"
   kubernetes_version  = "{kubernetes}"
   endpoint            = "{front}:6443"
+  recovery_recipients = []
   hosts               = {{ {hosts}, {} }}
   etcd_members        = ["a", "b", "c"]
   control_plane_nodes = ["a", "b", "c"]

@@ -49,6 +49,7 @@ resource "ha_control_plane" "this" {{
   shutdown_delay = "0s"
   nodes = {{
 {a}{b}  }}
+  recovery_recipients = []
   {control_plane}
 }}
 

@@ -23,6 +23,7 @@ fn configured(control_plane: &str, rest: &str) -> Option<Local> {
           endpoint = "api.example.test:6443"
           etcd     = ha_etcd_cluster.this.access
           nodes    = local.nodes
+          recovery_recipients = []
           {control_plane}
         }}
         {rest}"#

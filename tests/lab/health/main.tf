@@ -43,6 +43,8 @@ module "control_plane" {
   kubernetes_version = var.kubernetes_version
   endpoint           = "${split("/", var.virtual_ip)[0]}:6443"
 
+  recovery_recipients = []
+
   hosts               = local.hosts
   etcd_members        = ["a", "b", "c"]
   control_plane_nodes = ["a", "d"]

@@ -126,7 +126,7 @@ impl<'a> Cluster<'a> {
             "w",
             &format!("mkdir -p /etc/cni/net.d && echo '{network}' >/etc/cni/net.d/lab.conflist"),
         );
-        cluster.apply().succeeds().prints("its keys have no backup");
+        cluster.apply().succeeds();
         cluster.becomes_clean();
         cluster.check_pipeline().succeeds();
         cluster.status().succeeds().prints("etcd cluster prod: healthy, tolerates 1 failed host");

@@ -185,6 +185,8 @@ module "cluster" {{
   kubernetes_version = "{KUBERNETES}"
   endpoint           = "{virtual_ip}:6443"
 
+  recovery_recipients = []
+
   hosts               = {{ for key in ["a", "b", "c"] : key => local.hosts[key] }}
   nodes               = {{ for key in ["d", "e"] : key => local.hosts[key] }}
   node_pool           = {pool}

@@ -39,6 +39,7 @@ resource "ha_control_plane" "this" {
   endpoint            = "${var.hosts.a}:6443"
   etcd                = local.etcd
   nodes               = { a = local.hosts.a }
+  recovery_recipients = []
   shutdown_delay      = local.is_changed ? "1s" : "0s"
   deletion_protection = false
 }

@@ -173,9 +173,10 @@ model! {
         /// Certificates from a public or company CA. The API servers present them to clients that request their DNS names. The host of
         /// `endpoint` keeps the certificate from the cluster's CA.
         serving_certificates: Value<Vec<ServingCertificateModel>> = optional().changes("API servers reload a new certificate and key without a restart; a change of the names restarts them"),
-        /// Public age keys (`age1…`) whose owners can decrypt `recovery_bundle`. A plan warns if the list is empty and Secrets are
-        /// encrypted.
-        recovery_recipients: Value<Vec<String>> = optional().default(Datum::List(Vec::new())).changes_online(),
+        /// Public age keys (`age1…`) whose owners can decrypt `recovery_bundle`. With `[]`, the keys exist only on the nodes.
+        /// A plan fails if the attribute is omitted. To allow a destroy, it only warns for an existing control plane with
+        /// `deletion_protection = false`, which keeps its recipients.
+        recovery_recipients: Value<Vec<String>> = optional().or_computed().changes_online(),
         /// A saved copy of `recovery_bundle`, which the provider decrypts with its `recovery_identity`. It is used at creation, and when
         /// no node has the keys any more. In that case the nodes are set up again in place, as the plan shows. Otherwise it is ignored.
         /// The etcd cluster with the objects must be available.

@@ -62,6 +62,7 @@ impl Plans for ControlPlane {
         upgrade::plan(prior, planned);
         super::model::cluster::plan(prior, planned, is_lost);
         let mut found = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
+        found.extend(recovery::require_recipients(&change.config, prior.is_some()));
         found
             .extend(prior.map(|it| check_change(it, planned, &change.private)).unwrap_or_default());
         found.extend(replacement::check(client, prior, planned, &change.private));
@@ -170,10 +171,6 @@ fn check_settings(
     found.extend(shared_ca::check(prior, planned, is_lost));
     let login = prior.map(|it| &it.authentication);
     found.extend(authentication::admin_group_warnings(login, &planned.authentication));
-    found.extend(
-        recovery::no_recipients(planned)
-            .filter(|_| prior.and_then(recovery::no_recipients).is_none()),
-    );
     found.extend(without_renewal(prior, planned));
     found.extend(prior.and_then(|prior| recovery::after_rotation(prior, planned)));
     found.extend(upgrade::warnings(prior, planned));

@@ -240,16 +240,35 @@ pub(crate) fn without_kms() -> Diagnostic {
         .hint("Set `kms.socket`, unless the Secrets have been moved to `secretbox` since.")
 }
 
-/// Warns if the keys that encrypt Secrets exist only on the nodes.
-pub(crate) fn no_recipients(planned: &ControlPlaneModel) -> Option<Diagnostic> {
-    let name = planned.name.known()?;
-    planned.recovery_recipients.known()?.is_empty().then(|| {
-        let summary = format!("control plane {name:?}: its keys have no backup");
-        let detail = "`recovery_recipients` is empty, so the CAs and the key that encrypts Secrets exist only on the nodes. If all nodes are lost, a snapshot of etcd cannot bring the cluster back.";
+/// Refuses a configuration that omits `recovery_recipients`.
+///
+/// Terraform precedes a destroy with an ordinary plan, so a control plane that may be destroyed only gets a warning. It keeps the
+/// recipients that it has.
+pub(crate) fn require_recipients(
+    config: &ControlPlaneModel,
+    has_state: bool,
+) -> Option<Diagnostic> {
+    if !config.recovery_recipients.is_null() {
+        return None;
+    }
+    let summary = "`recovery_recipients` is not set";
+    let detail = "The CAs and the key that encrypts Secrets are created on the hosts. If those hosts are lost, a snapshot of etcd can be read only with a copy of these keys, which is encrypted to `recovery_recipients`.";
+    let may_be_destroyed = has_state && config.deletion_protection.known() == Some(&false);
+    let found = if may_be_destroyed {
         Diagnostic::warning(summary, detail)
-            .at(Path::root("recovery_recipients"))
-            .hint("Add an age public key to `recovery_recipients`, and keep a copy of the attribute `recovery_bundle`.")
-    })
+    } else {
+        Diagnostic::error(summary, detail)
+    };
+    let hint = r#"Create a key, and keep key.txt away from the hosts and the state:
+
+    age-keygen -o key.txt && age-keygen -y key.txt >recovery.pub
+
+Then add this line to the module or the resource:
+
+    recovery_recipients = [trimspace(file("recovery.pub"))]
+
+For a cluster that you can afford to lose, set `recovery_recipients = []` instead."#;
+    Some(found.at(Path::root("recovery_recipients")).hint(hint))
 }
 
 /// Names the work that a rotation of keys leaves to the user.

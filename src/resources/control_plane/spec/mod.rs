@@ -116,7 +116,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
     let serving_certificates = serving::certificates(model, &mut errors);
     let authorizers = webhooks::authorizers(&model.authorization, &mut errors);
     let admission = webhooks::admission(&model.admission, (enabled, disabled), &mut errors);
-    let recipients = recipients(model.recovery_recipients.known()?, &mut errors);
+    let recipients = recipients(&model.recovery_recipients.or_default(), &mut errors);
     let feature_gates = feature_gates(model.feature_gates.known()?, &mut errors);
     let api_server = extras(Component::ApiServer, &model.api_server, &mut errors)?;
     let controller_manager =

@@ -68,6 +68,7 @@ pub(crate) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel
     placeholders.omit(&mut it.trust_previous_service_account_key);
     placeholders.omit(&mut it.verify_kubelet_certificates);
     placeholders.omit(&mut it.restart_triggers);
+    placeholders.omit(&mut it.recovery_recipients);
     // These are not part of the spec.
     (it.migrate_from, it.load_balancer) = (Value::Null, Value::Null);
     // `encryption_at_rest = "kms"` would be refused once the unknown `kms` is omitted.

@@ -302,19 +302,15 @@ async fn warns_of_reduced_fault_tolerance() {
 }
 
 #[tokio::test]
-async fn warns_of_missing_recipients_only_with_change() {
-    let titles = async |from: Option<&Json>, to: &Json| {
-        plan_of(from, to).await.iter().map(|it| it.summary().to_owned()).collect::<Vec<_>>()
-    };
-    let none = json!({"recovery_recipients": []});
-    let expected = ["control plane \"prod\": its keys have no backup"];
-    assert_eq!(titles(None, &none).await, expected);
-    let changed = edited(none.clone(), &json!({"audit_log": false}));
-    assert_eq!(titles(Some(&none), &changed).await, [""; 0]);
-    assert_eq!(titles(Some(&json!({})), &none).await, expected);
-    assert_eq!(titles(Some(&none), &none).await, [""; 0]);
-    let unencrypted = edited(none, &json!({"encryption_at_rest": "none"}));
-    assert_eq!(titles(None, &unencrypted).await, expected);
+async fn requires_recipients_or_empty_list() {
+    let (omitted, declined) =
+        (json!({"recovery_recipients": null}), json!({"recovery_recipients": []}));
+    check(omitted.clone(), "recovery_recipients", "age-keygen -o key.txt").await;
+    let line = r#"recovery_recipients = [trimspace(file("recovery.pub"))]"#;
+    check_change(declined.clone(), omitted, "recovery_recipients", line).await;
+    for prior in [None, Some(&json!({})), Some(&declined)] {
+        assert_eq!(plan_of(prior, &declined).await, Diagnostics::new());
+    }
 }
 
 #[tokio::test]

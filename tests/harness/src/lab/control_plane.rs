@@ -51,6 +51,7 @@ impl Cluster {
         };
         let (member, endpoint) = (element(&("e", 0)), address(0));
         let nodes: String = nodes.iter().map(element).collect();
+        let more = crate::local_control_plane::with_recipients(more);
         self.at.config(&format!(
             "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
              deletion_protection = false\n  members = {{\n{member}  }}\n}}\n\

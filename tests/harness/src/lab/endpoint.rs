@@ -44,6 +44,7 @@ impl Cluster {
         };
         let servers: String = SERVERS.iter().map(element).collect();
         let balancers: String = BALANCERS.iter().map(element).collect();
+        let more = crate::local_control_plane::with_recipients(more);
         let (virtual_ip, path) = (self.lab.virtual_ip(), self.at.path("kubeconfig"));
         self.at.config(&format!(
             "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \

@@ -133,6 +133,7 @@ provider "ha" {{
         let hosts = hosts.iter().map(host).collect::<Vec<_>>().join(", ");
         let lost = lost.iter().map(|it| format!("\"h{it}\"")).collect::<Vec<_>>().join(", ");
         let virtual_ip = lab.virtual_ip();
+        let more = crate::local_control_plane::with_recipients(more);
         self.at.config(&format!(
             r#"
 locals {{

@@ -53,6 +53,8 @@ module "control_plane" {
   kubernetes_version = var.kubernetes_version
   endpoint           = "${one(values(var.hosts))}:6443"
 
+  recovery_recipients = []
+
   hosts               = { for name, address in var.hosts : name => { address = address } }
   load_balancer_nodes = []
 

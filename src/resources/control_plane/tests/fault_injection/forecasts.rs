@@ -57,14 +57,11 @@ async fn reports_no_missing_ca_during_rotation_of_etcd() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn warns_of_missing_recipients_while_etcd_is_unknown() {
+async fn requires_recipients_while_etcd_is_unknown() {
     let (machines, mut config) = (Machines::with_etcd(&HOSTS), plain("a1"));
     config["etcd"]["ca_certificate"] = "?".into();
-    assert!(
-        new_engine().plan_warnings(&machines, &config).await.contains("its keys have no backup")
-    );
-    config["recovery_recipients"] = json!([RECIPIENT]);
-    assert!(
-        !new_engine().plan_warnings(&machines, &config).await.contains("its keys have no backup")
-    );
+    config["recovery_recipients"] = Json::Null;
+    let engine = new_engine();
+    let error = engine.plan(&engine.client(&machines), &engine.config(&config)).await.err();
+    assert!(error.unwrap().contains("`recovery_recipients` is not set"));
 }

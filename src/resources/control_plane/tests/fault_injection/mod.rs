@@ -118,7 +118,7 @@ fn spec(nodes: &str, more: &Json) -> Json {
     let nodes: serde_json::Map<_, _> = nodes.split(' ').map(node).collect();
     let mut spec = json!({
         "name": "prod", "version": "1.34.4", "endpoint": "api.example.test:6443",
-        "etcd": etcd(0), "nodes": nodes, "deletion_protection": false,
+        "etcd": etcd(0), "nodes": nodes, "deletion_protection": false, "recovery_recipients": [],
     });
     for (key, value) in more.as_object().unwrap() {
         spec[key] = value.clone();

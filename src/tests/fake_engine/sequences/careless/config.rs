@@ -109,7 +109,7 @@ impl Configuration for Config {
                 let [x, y] = NODES.map(|machine| json!({"host": {"address": address(machine)}}));
                 json!({
                     "name": "prod", "version": self.kubernetes_version, "endpoint": "api.example.test:6443",
-                    "shutdown_delay": "0s", "nodes": {"x": x, "y": y},
+                    "shutdown_delay": "0s", "nodes": {"x": x, "y": y}, "recovery_recipients": [],
                 })
             }
         }
