@@ -39,8 +39,9 @@ model! {
         dns: Value<DnsSettings> = optional(),
         /// Object stores for backups and restores, by name. Set exactly one backend in each. Only the hosts connect to them.
         object_stores: Value<BTreeMap<String, Value<ObjectStoreSettings>>> = optional(),
-        /// The age identity that decrypts recovery bundles and encrypted snapshots. It is needed only while `recover_from` is set, and
-        /// for a `restore` of an encrypted snapshot. It is never sent to a host. Default: the environment variable `HA_RECOVERY_IDENTITY`.
+        /// The age identity that decrypts recovery bundles and encrypted snapshots. It is needed only to recover a control plane
+        /// whose hosts have no keys, and for a `restore` of an encrypted snapshot. It is never sent to a host. Default: the
+        /// environment variable `HA_RECOVERY_IDENTITY`.
         recovery_identity: Value<Secret<String>> = optional().sensitive().check(not_empty()),
     }
 }

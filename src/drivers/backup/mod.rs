@@ -24,7 +24,7 @@ pub use self::observe::HostObservation;
 pub use self::observe::listing::{Stored, stored, stored_by, stored_in};
 pub(crate) use self::observe::listing::{message, store_on};
 pub use self::perform::upgrade::backups_of;
-pub(super) use self::perform::upgrade::take_before_upgrade;
+pub(super) use self::perform::upgrade::{take_before_upgrade, take_with_each_backup};
 use crate::drivers::records::{BackupRecord, RecordType as _};
 use crate::drivers::trial::Tried;
 use crate::drivers::{seen, split_answers};

@@ -19,6 +19,7 @@ mod run_config;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 
+use clients::etcd::BundleEntry;
 use clients::kubernetes::Credentials;
 use host::HostError;
 use planner::Next;
@@ -46,9 +47,12 @@ pub use self::checks::status::{NodeReport, Report, status};
 pub(super) use self::keys::bundled_keys::has_all_keys;
 pub use self::keys::ca_holders::ca_statuses;
 use self::keys::certificates;
+pub use self::keys::etcd_bundle::etcd_bundle_drift;
 pub(super) use self::keys::etcd_ca::depends_on_other_ca;
+pub use self::keys::etcd_recovery::EtcdRecovery;
 pub use self::keys::recovery::{LastApplied, Recovery, RecoveryError};
 pub use self::keys::retired_cas::{RemoveRetiredCas, retired_ca_drift};
+pub use self::keys::snapshot::SNAPSHOT_STEP;
 pub use self::layout::HostLayout;
 pub(super) use self::layout::{api_server_unit, ca_files};
 pub use self::observe::HostObservation;
@@ -86,6 +90,8 @@ pub struct ControlPlane<'a> {
     credentials: Option<Credentials>,
     round: Round,
     data: Data,
+    /// The recovery bundle in etcd, if this run has read it since its last write.
+    etcd_bundle: Option<BundleEntry>,
     /// True if this run has re-encrypted all Secrets.
     has_rewritten: bool,
     /// True if this run has taken the snapshot before a minor upgrade.
@@ -126,6 +132,7 @@ impl<'a> ControlPlane<'a> {
             credentials: None,
             round: Round::default(),
             data: Data::Unknown,
+            etcd_bundle: None,
             has_rewritten: false,
             has_upgrade_snapshot: false,
             reconfigured: BTreeSet::new(),
@@ -241,6 +248,8 @@ impl<'a> ControlPlane<'a> {
                 is_election_overdue: self.is_election_overdue(),
                 undecryptable: None,
                 had_invalid_certificates: self.had_invalid_certificates,
+                is_bundle_outdated: self.is_etcd_bundle_outdated(),
+                unusable_bundle: None,
             },
         }
     }
@@ -258,14 +267,22 @@ impl World for ControlPlane<'_> {
 
     async fn observe(&mut self) -> Result<Observed, HostError> {
         self.observe_hosts().await;
+        let mut unusable_bundle = None;
         if !self.is_destroy {
             self.check_elections().await;
             self.probe_components().await?;
             self.check_etcd_data().await;
+            unusable_bundle = Box::pin(self.recover_from_etcd()).await;
         }
         let mut observed =
             Observed { cutover: Box::pin(self.check_cutover()).await, ..self.assemble() };
-        let next = self.next(&observed);
+        observed.in_cluster.unusable_bundle = unusable_bundle;
+        let mut next = self.next(&observed);
+        if matches!(next, Next::Act(Step::UpdateEtcdBundle { .. })) && self.etcd_bundle.is_none() {
+            Box::pin(self.observe_etcd_bundle()).await;
+            observed.in_cluster = self.assemble().in_cluster;
+            next = self.next(&observed);
+        }
         self.round.planner_waits = matches!(next, Next::Wait(_));
         match next {
             Next::Act(step) if step.stops_api_server() => {

@@ -14,6 +14,7 @@ use planner::pki::{Certificate, CertificateSpec, Profile, ProfileError};
 use time::OffsetDateTime;
 
 use super::HostLayout;
+use super::keys::etcd_recovery::EtcdRecovery;
 use super::keys::recovery::Recovery;
 use super::observe::{LEAVES, now};
 use crate::drivers::ca_rotation::CaSet;
@@ -48,6 +49,8 @@ pub struct RunConfig {
     pub hosts: Arc<Hosts>,
     /// The keys from a recovery bundle. `None` if there is no bundle or this run does not need it.
     pub recovery: Option<Recovery>,
+    /// The inputs for the bundle in etcd. `None` if the user has given a bundle, or if this run cannot need one.
+    pub etcd_recovery: Option<EtcdRecovery>,
     /// The hosts in `migrate_from`, if this run creates the control plane.
     pub old_hosts: Option<Vec<Target>>,
     /// The etcd cluster that stores the objects.

@@ -95,7 +95,8 @@ fn check_change(
 ) -> Diagnostics {
     let mut errors = ranges::check_change(prior, planned);
     // After a postponement, the state may have key generations that the nodes do not use yet.
-    let active = private.key_rotation.filter(|_| !private.remaining.is_empty()).map(|it| it.active);
+    let is_postponed = |it: &Rotation| !private.remaining.is_empty() || it.active != it.newest;
+    let active = private.key_rotation.filter(is_postponed).map(|it| it.active);
     errors.extend(rotations::check_change(prior, planned, active));
     errors.extend(account_issuers::check_change(prior, planned));
     errors.extend(other_ca(prior, planned));

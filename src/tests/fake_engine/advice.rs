@@ -76,7 +76,7 @@ async fn names_steps_after_key_rotation() {
     for (key, leaves_tokens) in [("encryption_key", false), ("service_account_key", true)] {
         config["rotations"] = json!({ key: 2 });
         let warnings = engine.plan_warnings(&machines, &config).await;
-        assert!(warnings.contains("Copy `recovery_bundle`"), "{warnings}");
+        assert!(!warnings.contains("Copy `recovery_bundle`"), "{warnings}");
         assert_eq!(warnings.contains("trust_previous_service_account_key"), leaves_tokens);
     }
 }

@@ -235,7 +235,20 @@ pub(super) fn of_control_planes() -> Vec<String> {
         R::UnreachableAtDestroy(vec![a()]),
         R::Protected,
     ];
-    listed(all.iter().map(control_plane::tests::refused))
+    listed(all.iter().chain(&unusable_bundles()).map(control_plane::tests::refused))
+}
+
+fn unusable_bundles() -> [planner::control_plane::Refusal; 5] {
+    use planner::control_plane::{Refusal, UnusableBundle as B};
+    let other_ca = "the CA in the bundle differs from the `ca_certificate` of this control plane";
+    [
+        B::Unread(s("a: cannot connect")),
+        B::NoIdentity,
+        B::Closed(s("the bundle is not encrypted to this identity")),
+        B::Newer { key: s("encryption_key"), sealed: 2 },
+        B::Unfit(s(other_ca)),
+    ]
+    .map(Refusal::UnusableBundle)
 }
 
 pub(super) fn of_load_balancers() -> Vec<String> {

@@ -1,4 +1,4 @@
-//! A test of recovering the keys from a bundle after all nodes are lost: Secrets are readable again, and earlier tokens stay valid.
+//! Tests of recovering the keys from a bundle after all nodes are lost: Secrets are readable again, and earlier tokens stay valid.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,9 @@ use std::process::Command;
 use formats::recovery::{Bundle, Identity, open};
 use harness::engine::Engine;
 use harness::local_control_plane::ControlPlaneEnv;
+use harness::processes::until;
 use harness::run::Run;
+use rustix::process::{Signal, kill_process};
 
 const NODES: [&str; 2] = ["a", "b"];
 /// An identity in the format of `age-keygen`.
@@ -84,6 +86,82 @@ fn opened(text: &str, identity: &str) -> Bundle {
     open(text, &identity.parse::<Identity>().unwrap()).unwrap()
 }
 
+/// Configures one node with a rotated encryption key, or with the first one, and a backup that encrypts to the same recipient.
+fn spec_with_backup(on: &ControlPlaneEnv, encryption_key: u32) {
+    let more = format!(
+        "recovery_recipients = [{RECIPIENT:?}]\n  shutdown_delay = \"0s\"\n  rotations = {{ encryption_key = {encryption_key} }}"
+    );
+    let backup = format!(
+        r#"resource "ha_etcd_backup" "this" {{
+  name       = "x"
+  cluster    = ha_etcd_cluster.this.access
+  schedule   = "0 0 1 1 *"
+  retention  = {{ last = 3 }}
+  directory  = "/srv/etcd"
+  encryption = {{ recipients = [{RECIPIENT:?}] }}
+  depends_on = [ha_control_plane.this]
+}}"#
+    );
+    on.spec(&["a"], &more, &backup);
+}
+
+/// Empties all hosts, and configures the restore of the file `snapshot`.
+fn lose_everything(on: &ControlPlaneEnv, snapshot: &str, generation: u32) {
+    for host in ["a", "etcd"] {
+        on.end(host);
+        for pid in on.processes(host, "etcd") {
+            let _ = kill_process(pid, Signal::KILL);
+        }
+        until("the processes have ended", || on.processes(host, "").is_empty().then_some(()));
+        rebuild(on, host);
+    }
+    let restore = format!(
+        "resource \"ha_etcd_cluster\" \"this\" {{\n  restore = {{ generation = {generation}, file = {:?} }}\n}}\n",
+        on.path(snapshot).to_str().unwrap()
+    );
+    fs::write(on.path("restore_override.tf"), restore).unwrap();
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn recovers_from_one_snapshot_and_private_key() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        spec_with_backup(&on, 1);
+        on.apply();
+        on.kubectl("a", &["create", "secret", "generic", "cave", "--from-literal=word=Sesame"]);
+        let account = ["get", "serviceaccount", "default", "-o", "name"];
+        on.until_kubectl("a", &account, "serviceaccount/default");
+        let token = on.kubectl("a", &["create", "token", "default"]);
+        let recover = || {
+            with_identity(&on, "apply", &["-auto-approve"], IDENTITY).succeeds();
+            on.plan_is_empty();
+            assert_eq!(on.kubectl("a", &WORD), "U2VzYW1l");
+            assert_eq!(user_of_token(&on, "a", &token), "system:serviceaccount:default:default");
+        };
+
+        // The rotation takes a snapshot by itself. The state is kept.
+        spec_with_backup(&on, 2);
+        on.apply_until_clean();
+        let files = fs::read_dir(on.root("etcd").join("srv/etcd")).unwrap();
+        let files = files.map(|it| it.unwrap().path());
+        let newest = files.filter(|it| it.extension().is_some_and(|it| it == "age")).max();
+        fs::copy(newest.unwrap(), on.path("own.db.zst.age")).unwrap();
+        lose_everything(&on, "own.db.zst.age", 1);
+        recover();
+
+        // A snapshot of etcdctl has the keys too. The state is lost.
+        on.etcdctl(&["snapshot", "save", on.path("etcdctl.db").to_str().unwrap()], b"");
+        lose_everything(&on, "etcdctl.db", 2);
+        for file in ["terraform.tfstate", "kubeconfig"] {
+            fs::remove_file(on.path(file)).unwrap();
+        }
+        on.apply_fails().prints("set `recovery_identity` of the provider");
+        recover();
+    }
+}
+
 mod soak {
     use super::*;
 
@@ -134,12 +212,9 @@ mod soak {
         let untouched = left();
         let plan = |identity: &str| with_identity(&on, "plan", &["-out=plan"], identity);
         // The plan only warns, because an error would also block the plan that precedes a destroy.
-        let hint = "With its recovery bundle in `recover_from`";
-        plan(IDENTITY)
-            .succeeds()
-            .prints(hint)
-            .prints("A destroy still works and removes the remaining services");
-        with_identity(&on, "apply", &["plan"], IDENTITY).fails().prints(hint);
+        let hint = "A destroy still works and removes the remaining services";
+        on.plan().prints("With `recovery_identity` of the provider set").prints(hint);
+        on.apply_fails().prints("etcd has their recovery bundle");
         let from = format!("recover_from = file({:?})", on.path("kept.age"));
         spec_with_bundle(&on, &[RECIPIENT], &from);
         let wrong = plan(OTHER_IDENTITY).fails();
@@ -157,7 +232,7 @@ mod soak {
         let again = opened(&stored_bundle(&on), IDENTITY);
         assert_eq!((again.files, again.id), (bundle.files, bundle.id));
 
-        // The state is lost together with the nodes. Without the bundle, the objects in etcd count as another control plane's.
+        // The state is lost together with the nodes. Without the identity, the bundle in etcd stays closed.
         for node in NODES {
             on.end(node);
         }
@@ -166,7 +241,7 @@ mod soak {
         }
         on.forget("ha_control_plane.this");
         spec_with_bundle(&on, &[RECIPIENT], "");
-        on.apply_fails().prints("etcd already holds objects below /registry");
+        on.apply_fails().prints("etcd has their recovery bundle");
         spec_with_bundle(&on, &[RECIPIENT], &from);
         let run = with_identity(&on, "apply", &["-auto-approve"], IDENTITY).succeeds();
         assert_no_secret_leaked(&on, &secrets, &run);

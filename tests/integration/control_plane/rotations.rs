@@ -31,6 +31,13 @@ fn configure(on: &ControlPlaneEnv, more: &str) {
     );
 }
 
+/// Returns the name of the backup's only snapshot.
+fn only_snapshot(on: &ControlPlaneEnv) -> String {
+    let files = fs::read_dir(on.root("etcd").join("srv/etcd")).unwrap();
+    let mut names = files.map(|it| it.unwrap().file_name().into_string().unwrap());
+    names.find_map(|it| Some(it.strip_suffix(".db.zst")?.to_owned())).unwrap()
+}
+
 fn with_secrets(engine: Engine) -> Option<ControlPlaneEnv> {
     let on = ControlPlaneEnv::new(engine)?;
     configure(&on, "");
@@ -86,6 +93,7 @@ mod soak {
         let (old_token, old_bundle) = (token(), on.attributes()["recovery_bundle"].take());
         fs::write(on.path("backup.tf"), BACKUP).unwrap();
         on.apply();
+        let older = only_snapshot(&on);
 
         let rotations = "rotations = { encryption_key = 2, service_account_key = 2 }";
         configure(&on, rotations);
@@ -96,8 +104,9 @@ mod soak {
         let (new_token, new_bundle) = (token(), on.attributes()["recovery_bundle"].take());
         assert!(accepts(&on, &old_token) && accepts(&on, &new_token));
 
-        let restore =
-            "restore = { generation = 1, directory = \"/srv/etcd\", discard_current_data = true }";
+        let restore = format!(
+            "restore = {{ generation = 1, directory = \"/srv/etcd\", snapshot = {older:?}, discard_current_data = true }}"
+        );
         let restore = format!("resource \"ha_etcd_cluster\" \"this\" {{ {restore} }}");
         fs::write(on.path("etcd_override.tf"), restore).unwrap();
         let last = format!("{rotations}\ntrust_previous_service_account_key = false");

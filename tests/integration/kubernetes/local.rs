@@ -227,6 +227,7 @@ impl Local {
             hosts: Arc::clone(&self.hosts),
             programs: self.programs(Project::Kubernetes),
             recovery: None,
+            etcd_recovery: None,
             etcd: self.etcd.clone(),
             desired,
         }

@@ -1,11 +1,12 @@
 //! A fake etcd member for tests. It implements the gRPC protocol and TLS with the certificates of its host, and the test supplies the
 //! answers.
 
-use std::collections::BTreeMap;
+mod tls;
+
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use etcd_client::AlarmAction;
@@ -15,10 +16,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::service::TowerToHyperService;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
+use rustls::ServerConfig;
 use tokio::io::DuplexStream;
 use tokio_rustls::TlsAcceptor;
 use tonic::body::Body;
@@ -26,8 +24,8 @@ use tonic::codegen::{BoxStream, Service};
 use tonic::{Code, Request, Response, Status};
 
 use super::{AlarmMember, AlarmType, Members, StatusResponse};
-use crate::tls::backend;
 
+pub use self::tls::identity;
 pub use etcd_client::proto::{
     PbDowngradeInfo as DowngradeInfo, PbResponseHeader as ResponseHeader,
 };
@@ -67,6 +65,10 @@ pub enum Question {
     TryWrite,
     /// Count the keys in the requested range.
     Count,
+    /// Return the recovery bundle under this key.
+    Bundle(String),
+    /// Store a recovery bundle under this key, or remove the key.
+    SetBundle(String, Option<String>),
 }
 
 /// A response of the fake member. Changes are only acknowledged, with [`Answer::Done`].
@@ -82,6 +84,8 @@ pub enum Answer {
     Hash(u32),
     /// Response to [`Question::Count`].
     Count(i64),
+    /// Response to [`Question::Bundle`].
+    Bundle(Option<String>),
     /// Response to all other requests.
     Done,
 }
@@ -94,42 +98,6 @@ pub trait Player: Clone + Send + Sync + 'static {
     /// # Errors
     /// Returns the gRPC status with which the member rejects the request.
     async fn answer(&self, question: Question) -> Result<Answer, Status>;
-}
-
-/// Builds a member's TLS configuration from PEM: the trusted CAs, its certificate and its key. Returns `None` if they cannot be parsed
-/// or the key does not match.
-///
-/// Results are cached, because each observation of a fleet opens a connection to every process.
-pub fn identity(ca: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<ServerConfig>> {
-    static KNOWN: Mutex<BTreeMap<[Vec<u8>; 3], Arc<ServerConfig>>> = Mutex::new(BTreeMap::new());
-    let texts = [ca, chain, key].map(<[u8]>::to_vec);
-    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(config) = known.get(&texts) {
-        return Some(Arc::clone(config));
-    }
-    let config = read_identity(ca, chain, key)?;
-    known.insert(texts, Arc::clone(&config));
-    Some(config)
-}
-
-fn read_identity(ca: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<ServerConfig>> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(ca).flatten());
-    let provider = Arc::new(backend());
-    let clients =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
-            .build()
-            .ok()?;
-    let chain = vec![CertificateDer::from_pem_slice(chain).ok()?];
-    let key = PrivateKeyDer::from_pem_slice(key).ok()?;
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .ok()?
-        .with_client_cert_verifier(clients)
-        .with_single_cert(chain, key)
-        .ok()?;
-    config.alpn_protocols = vec![b"h2".to_vec()];
-    Some(Arc::new(config))
 }
 
 /// Serves one connection until the client disconnects. Returns at once if the client is not trusted.
@@ -192,6 +160,22 @@ impl<P: Player> Calls<P> {
 fn one_of(urls: Vec<String>) -> Result<String, Status> {
     let only = urls.into_iter().next();
     only.ok_or_else(|| Status::invalid_argument("etcdserver: no peer URL is given"))
+}
+
+/// Returns the key as text if it is that of a recovery bundle.
+fn bundle_key(key: &[u8]) -> Option<String> {
+    let key = String::from_utf8_lossy(key);
+    key.starts_with(formats::recovery::etcd_key("", "").as_str()).then(|| key.into_owned())
+}
+
+/// Returns the change of a recovery bundle that a transaction makes, if any.
+fn bundle_change(txn: PbTxnRequest) -> Option<Question> {
+    let (key, text) = match txn.success.into_iter().next()?.request? {
+        PbTxnOpRequest::RequestPut(put) => (put.key, String::from_utf8(put.value).ok()),
+        PbTxnOpRequest::RequestDeleteRange(delete) => (delete.key, None),
+        _ => return None,
+    };
+    Some(Question::SetBundle(bundle_key(&key)?, text))
 }
 
 fn never<T>() -> Result<Response<T>, Status> {
@@ -266,7 +250,8 @@ impl<P: Player> PbKvService for Calls<P> {
         &self,
         request: Request<PbRangeRequest>,
     ) -> Result<Response<PbRangeResponse>, Status> {
-        let counted = self.player.answer(Question::Count).await;
+        let question = bundle_key(&request.get_ref().key).map_or(Question::Count, Question::Bundle);
+        let counted = self.player.answer(question).await;
         // etcd checks permissions only after the member is up to date, so a denied read counts too.
         let is_read = |it: &Status| it.code() == Code::PermissionDenied;
         if !request.into_inner().serializable && counted.as_ref().err().is_none_or(is_read) {
@@ -275,6 +260,11 @@ impl<P: Player> PbKvService for Calls<P> {
         match counted? {
             Answer::Count(count) => {
                 Ok(Response::new(PbRangeResponse { count, ..PbRangeResponse::default() }))
+            }
+            Answer::Bundle(text) => {
+                let entry = |it: String| PbKeyValue { value: it.into(), ..PbKeyValue::default() };
+                let kvs = text.map(entry).into_iter().collect();
+                Ok(Response::new(PbRangeResponse { kvs, ..PbRangeResponse::default() }))
             }
             other => Err(Status::internal(format!("{other:?}"))),
         }
@@ -293,8 +283,8 @@ impl<P: Player> PbKvService for Calls<P> {
         never()
     }
 
-    async fn txn(&self, _: Request<PbTxnRequest>) -> Result<Response<PbTxnResponse>, Status> {
-        self.done(Question::TryWrite).await
+    async fn txn(&self, request: Request<PbTxnRequest>) -> Result<Response<PbTxnResponse>, Status> {
+        self.done(bundle_change(request.into_inner()).unwrap_or(Question::TryWrite)).await
     }
 
     async fn compact(

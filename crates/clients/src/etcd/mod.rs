@@ -13,6 +13,7 @@ mod keys;
 mod last_snapshot;
 mod members;
 mod metrics;
+mod recovery_bundle;
 mod renewals;
 mod timing;
 
@@ -39,6 +40,7 @@ pub use self::health::{Health, health};
 pub use self::last_snapshot::{Cover, CoverKey};
 pub use self::members::{Member, Members};
 pub use self::metrics::{Transfers, snapshots_saved, transfers};
+pub use self::recovery_bundle::BundleEntry;
 pub use self::timing::election_timeout;
 
 /// Timeout for ordinary calls. etcd itself gives up after 7 s (`ReqTimeout` with the default election timeout).

@@ -1,5 +1,5 @@
-//! The work of an apply that needs writes to the Kubernetes API. If Kubernetes refuses them, the apply succeeds without that work, so that
-//! the load balancers and the nodes are still repaired (ADR 0038).
+//! The work of an apply that needs writes to the Kubernetes API or to etcd, or a snapshot. If that fails, the apply succeeds without the
+//! work, so that the load balancers and the nodes are still repaired (ADR 0038).
 
 use std::fmt;
 
@@ -17,6 +17,10 @@ pub enum ClusterWork {
     Rewrite,
     /// The removal of retired CAs from the ConfigMap of aggregated API servers.
     RetiredCas,
+    /// The update of the recovery bundle in etcd.
+    EtcdBundle,
+    /// The snapshots that follow a change of the recovery bundle.
+    Snapshot,
 }
 
 impl ClusterWork {
@@ -27,6 +31,8 @@ impl ClusterWork {
             Self::Election => "The controllers cannot elect a leader",
             Self::Rewrite => "Some Secrets are not encrypted again yet",
             Self::RetiredCas => "Aggregated API servers still accept a retired CA",
+            Self::EtcdBundle => "The recovery bundle in etcd is not updated yet",
+            Self::Snapshot => "No snapshot has the current recovery bundle yet",
         }
     }
 
@@ -45,6 +51,12 @@ impl ClusterWork {
             Self::RetiredCas => {
                 "Allow updates of the ConfigMap kube-system/extension-apiserver-authentication, and apply again."
             }
+            Self::EtcdBundle => {
+                "Repair etcd, and apply again. Until then, a rotation does not switch to its new keys, and a recovery may need `recovery_bundle` from the state."
+            }
+            Self::Snapshot => {
+                "Remove that cause, and apply again. Until the next snapshot, a recovery needs `recovery_bundle` from the state."
+            }
         }
     }
 }
@@ -57,6 +69,10 @@ impl fmt::Display for ClusterWork {
             Self::Election => "the controllers had no leader after the last apply",
             Self::Rewrite => "some Secrets are not encrypted again with the current key",
             Self::RetiredCas => "aggregated API servers accept a retired CA",
+            Self::EtcdBundle => "the recovery bundle in etcd is not updated",
+            Self::Snapshot => {
+                "the snapshot after the last change of the recovery bundle is missing"
+            }
         })
     }
 }

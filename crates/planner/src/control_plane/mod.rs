@@ -20,7 +20,8 @@
 //!   settings on disk include the list, and the proxy once that has reached every member.
 //! - `in_cluster.undecryptable` is looked for whenever the next step would [stop an API server](Step::stops_api_server), or add keys.
 //! - `balanced` does not change during a run.
-//! - `recovery` identifies the keys of a recovery bundle that was decrypted and belongs to this control plane.
+//! - `recovery` identifies the keys of a recovery bundle that was decrypted and belongs to this control plane. The bundle in etcd is
+//!   used only if the user has given none, no started host has the keys, and the state or etcd shows that the control plane existed.
 //!
 //! # Contract for the executor
 //! A name in a step means the desired host of that node. In [`Step::Decommission`] it means the former host, and in [`Step::CleanUp`]
@@ -50,12 +51,13 @@
 //! | `Rollback` | The run remembers the node as failed, with the cause from the log. Then the kept files replace the new ones, and all three components are restarted. |
 //! | `Decommission` | Stops the components, the API server last. Removes units and files, wipes the keys, and removes the record last. |
 //! | `Rewrite` | Files and units match the spec, and OIDC issuers have passed a dry run. Nothing restarts. An API server whose file stored Secrets unencrypted afterwards counts as running with outdated settings. |
-//! | `StoreBundle` | All hosts have the bundle of the node `from`, or a new bundle that was sealed on the first host. |
+//! | `StoreBundle` | All hosts have the bundle of the node `from`, or a new bundle that was sealed on the first host. Before a bundle is sealed, the journals record that a snapshot is due. |
 //! | `ForgetBundle` | The hosts have no bundle. |
+//! | `UpdateEtcdBundle` | etcd has the bundle of the nodes, or none if there are no recipients. If etcd refuses, the run remembers the update as postponed. |
 //! | `ShareKeyring` | The hosts have the latest keyring. Nothing restarts. |
 //! | `RotateKeys` | The hosts have the keyring that results from the phase. For `Rewrite`, every Secret is written again first; if one is left, the keyring stays as it is and the run remembers the rewrite as postponed. Nothing restarts. |
 //! | `Record` | The record is marked as complete and holds the spec. |
-//! | `Destroy` | Like `Decommission`, on all hosts at once. The keys are renamed to `*.aside-*`, or deleted if `is_purged` is set. |
+//! | `Destroy` | Like `Decommission`, on all hosts at once. The keys are renamed to `*.aside-*`, or deleted if `is_purged` is set, as is the bundle in etcd. |
 
 mod cluster_work;
 mod desired;
@@ -121,6 +123,7 @@ pub use self::phases::key_rotation::{Generations, KmsUse, Phase, Rewrite, Rotati
 pub use self::phases::minor_versions::{Minors, check_minor_change};
 pub use self::phases::next;
 pub use self::phases::redundancy::{Postponed, may_take_down, postponed};
+pub use self::refusal::unusable_bundle::UnusableBundle;
 pub use self::refusal::warnings::{Warning, warnings};
 pub use self::refusal::{Refusal, Subject, upgrade_advice};
 pub use self::steps::Step;

@@ -32,6 +32,8 @@ pub enum About {
     CaRotation,
     /// Keys whose repair may seal the recovery bundle again.
     Bundle,
+    /// A recovery bundle that etcd lacks.
+    EtcdBundle,
     /// A retired CA that aggregated API servers still accept.
     RetiredCa,
     /// A missing role binding of the administrators.

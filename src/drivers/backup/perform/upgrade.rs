@@ -1,4 +1,5 @@
-//! The snapshots that a control plane requests before an upgrade. It knows only the hosts of its etcd cluster, not the backups.
+//! The snapshots that a control plane requests before an upgrade, and after a change of its keys. It knows only the hosts of its etcd
+//! cluster, not the backups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,22 +36,10 @@ pub async fn backups_of(
     Ok(found)
 }
 
-/// Takes a snapshot with each backup of a cluster, on the first host that can.
+/// Takes a snapshot with each backup of a cluster, and marks it as the way back from an upgrade. Stops at the first backup that fails.
 pub(crate) async fn take_before_upgrade(
     fleet: &mut Fleet,
     cluster: &str,
-    upgrade: &Upgrade,
-) -> Result<(), HostError> {
-    for (title, hosts) in backups_of(fleet, cluster).await? {
-        take(fleet, &title, hosts, upgrade).await?;
-    }
-    Ok(())
-}
-
-async fn take(
-    fleet: &mut Fleet,
-    title: &str,
-    hosts: Vec<FleetKey>,
     upgrade: &Upgrade,
 ) -> Result<(), HostError> {
     let request = BackUpRequest {
@@ -58,24 +47,55 @@ async fn take(
         upgraded_from: upgrade.from_minor.into(),
         ..BackUpRequest::default()
     };
+    for (title, hosts) in backups_of(fleet, cluster).await? {
+        let errors = take(fleet, &title, hosts, &request).await;
+        if let Some(first) = errors.first() {
+            return Err(HostError::Failed {
+                host: first.host().clone(),
+                call: format!("take a snapshot with the backup {title} before the upgrade"),
+                reason: format!(
+                    "{}. No API server was upgraded. Repair the backup, or remove it to upgrade without a way back, and apply again",
+                    causes(&errors)
+                ),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Takes an ordinary snapshot with each backup of a cluster. The error names each backup that has failed, with the cause.
+pub(crate) async fn take_with_each_backup(fleet: &mut Fleet, cluster: &str) -> Result<(), String> {
+    let mut failures = Vec::new();
+    for (title, hosts) in backups_of(fleet, cluster).await.map_err(|it| chain(&it))? {
+        tracing::info!(backup = title, "taking a snapshot");
+        let errors = take(fleet, &title, hosts, &BackUpRequest::default()).await;
+        if !errors.is_empty() {
+            failures.push(format!("the backup {title} failed: {}", causes(&errors)));
+        }
+    }
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
+}
+
+/// Takes a snapshot on the first host that can. Returns the error of each host if none can, and otherwise no errors.
+async fn take(
+    fleet: &mut Fleet,
+    title: &str,
+    hosts: Vec<FleetKey>,
+    request: &BackUpRequest,
+) -> Vec<HostError> {
     let (path, mut errors) = (settings_path(title), Vec::new());
     for key in hosts {
         let keys = BTreeSet::from([key]);
         let taken =
             fleet.some(&keys, async |_, host| host.back_up_with(&path, request.clone()).await);
         match most_severe(taken.await) {
-            Ok(_) => return Ok(()),
+            Ok(_) => return Vec::new(),
             Err(error) => errors.push(error),
         }
     }
-    let Some(first) = errors.first() else { return Ok(()) };
-    let causes: Vec<_> = errors.iter().map(|it| chain(it)).collect();
-    Err(HostError::Failed {
-        host: first.host().clone(),
-        call: format!("take a snapshot with the backup {title} before the upgrade"),
-        reason: format!(
-            "{}. No API server was upgraded. Repair the backup, or remove it to upgrade without a way back, and apply again",
-            causes.join("; ")
-        ),
-    })
+    errors
+}
+
+fn causes(errors: &[HostError]) -> String {
+    errors.iter().map(|it| chain(it)).collect::<Vec<_>>().join("; ")
 }

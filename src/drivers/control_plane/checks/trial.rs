@@ -81,7 +81,10 @@ impl Tried for ControlPlane<'_> {
     }
 
     fn has_postponed_work(&self, observed: &Observed) -> bool {
-        postponed(&self.run_config.desired, observed).is_some()
+        // The rotation of a CA goes on only while etcd has the bundle with the new CA.
+        let lacks_bundle = self.postponed.contains_key(&ClusterWork::EtcdBundle)
+            && !self.run_config.desired.recipients.is_empty();
+        lacks_bundle || postponed(&self.run_config.desired, observed).is_some()
     }
 
     /// Pods find a running API server through the Service `kubernetes`.

@@ -19,7 +19,7 @@ use clients::etcd::fake as member;
 use clients::kubernetes::fake::{Received, identity, self_signed_identity, serve_requests};
 use host::messages::Subject;
 use planner::control_plane::Component;
-use testkit::hosts::FakeHost;
+use testkit::hosts::{Failure, FakeHost};
 use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio::time::Instant;
 use tonic::Status;
@@ -173,10 +173,33 @@ impl member::Player for Member {
             member::Question::Count => {
                 Ok(member::Answer::Count(machines.programs().data.is_some().into()))
             }
+            member::Question::Bundle(key) => {
+                Ok(member::Answer::Bundle(machines.programs().bundles.get(&key).cloned()))
+            }
+            member::Question::SetBundle(key, text) => set_bundle(&machines, key, text),
             member::Question::Status => {
                 Ok(member::Answer::Status(machines.programs().tenants.etcd_status()))
             }
             other => Err(Status::unimplemented(format!("{other:?}"))),
         }
     }
+}
+
+fn set_bundle(
+    machines: &Machines,
+    key: String,
+    text: Option<String>,
+) -> Result<member::Answer, Status> {
+    if text.is_some() && machines.programs().is_etcd_full {
+        return Err(Status::resource_exhausted("etcdserver: mvcc: database space exceeded"));
+    }
+    let failure = machines.change("etcd: update the recovery bundle".to_owned());
+    if matches!(failure, None | Some(Failure::LostAfter)) {
+        let mut programs = machines.programs();
+        match text {
+            Some(text) => programs.bundles.insert(key, text),
+            None => programs.bundles.remove(&key),
+        };
+    }
+    failure.map_or(Ok(member::Answer::Done), |_| Err(Status::unavailable("the connection is lost")))
 }

@@ -13,6 +13,9 @@ pub(crate) struct Objects {
     /// The key that each Secret is encrypted with, by the name of the Secret.
     secrets: BTreeMap<String, String>,
     has_admins: bool,
+    /// The recovery bundles, by their keys.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    bundles: BTreeMap<String, String>,
 }
 
 impl Objects {
@@ -33,11 +36,19 @@ impl Objects {
 
 impl Programs {
     pub(crate) fn objects(&self) -> Objects {
-        Objects { secrets: self.stored_secrets.clone(), has_admins: self.has_admins }
+        Objects {
+            secrets: self.stored_secrets.clone(),
+            has_admins: self.has_admins,
+            bundles: self.bundles.clone(),
+        }
     }
 
     pub(crate) fn restore(&mut self, objects: Objects) {
-        Objects { secrets: self.stored_secrets, has_admins: self.has_admins } = objects;
+        Objects {
+            secrets: self.stored_secrets,
+            has_admins: self.has_admins,
+            bundles: self.bundles,
+        } = objects;
     }
 
     /// Returns the encryption keys that the API server of a host has loaded. The first one encrypts.

@@ -30,6 +30,10 @@ pub(crate) struct Programs {
     /// The digest of the keys of the control plane whose objects are in etcd. `None` if etcd is empty.
     pub(super) data: Option<String>,
     pub(super) has_admins: bool,
+    /// The recovery bundles in etcd, by their keys.
+    pub(crate) bundles: BTreeMap<String, String>,
+    /// True if etcd refuses to store a recovery bundle.
+    pub(crate) is_etcd_full: bool,
     /// The keys that Secrets may be encrypted with.
     secrets: BTreeSet<String>,
     /// The hosts and process numbers of API servers that have loaded an encryption configuration with `identity` first.

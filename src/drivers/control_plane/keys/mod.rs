@@ -3,12 +3,15 @@
 pub(super) mod bundled_keys;
 pub(super) mod ca_holders;
 pub(super) mod certificates;
+pub(super) mod etcd_bundle;
 pub(super) mod etcd_ca;
+pub(super) mod etcd_recovery;
 pub(super) mod recovery;
 pub(super) mod retired_cas;
 mod rewrite;
 pub(super) mod rotation;
 pub(super) mod sealed_bundle;
+pub(super) mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
 

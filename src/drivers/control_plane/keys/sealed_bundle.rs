@@ -121,9 +121,12 @@ impl ControlPlane<'_> {
         let observation = self.observations.get(&source).ok_or_else(lost)?;
         let keys = observation.facts.keys.clone().ok_or_else(lost)?;
         let phases = (observation.facts.rotation, observation.ca_rotation.ring.revision);
-        let text = match observation.bundle().filter(|_| from.is_some()) {
-            Some(text) => text.to_owned(),
-            None => self.seal(&source).await?,
+        let copied = observation.bundle().filter(|_| from.is_some());
+        let text = if let Some(text) = copied {
+            text.to_owned()
+        } else {
+            self.require_snapshot().await?;
+            self.seal(&source).await?
         };
         let sealed = Sealed::new(&self.run_config.desired, &keys, phases, text);
         let claim = &self.run_config.own.claim;

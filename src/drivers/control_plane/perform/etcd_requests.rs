@@ -20,7 +20,7 @@ use crate::drivers::journal::Journal as _;
 use crate::drivers::records::{ControlPlaneRecord, HostObject, RecordType as _};
 use crate::drivers::{Recorded, record_name, write_record};
 use crate::engine::record::{Claim, Record};
-use crate::engine::{FleetKey, causes, chain};
+use crate::engine::{Fleet, FleetKey, causes, chain};
 
 /// The lifetime of the provider's etcd client certificate. Longer than any observation.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_mins(10);
@@ -49,7 +49,7 @@ impl ControlPlane<'_> {
         }
     }
 
-    /// Asks the members in turn, and returns the first answer, or else the errors of all members.
+    /// Calls [`ask_etcd`] for the etcd cluster of this run.
     pub(crate) async fn ask_etcd<T: Send, A>(
         &self,
         ask: impl Fn(Api) -> A + Sync,
@@ -57,27 +57,7 @@ impl ControlPlane<'_> {
     where
         A: Future<Output = Result<T, CallError>> + Send,
     {
-        let access = &self.run_config.etcd;
-        let issued = issue(self.etcd, access, "terraform-provider-ha", CERTIFICATE_LIFETIME).await;
-        let issued = issued.map_err(|why| CommonCause::clauses(&why))?;
-        let credentials = Credentials::new(&access.ca, &issued.certificate, &issued.key);
-        let (credentials, ask) = (&credentials.map_err(|it| chain(&it))?, &ask);
-        let asked = self.etcd.first(async |key, host| {
-            let unreachable = |error: CallError| {
-                let (host, source) = (host.name().clone(), Box::new(error));
-                HostError::Unreachable { host, source }
-            };
-            let nowhere = || HostError::Failed {
-                host: host.name().clone(),
-                call: "check etcd for existing objects".to_owned(),
-                reason: "the etcd member on this host has no client address".to_owned(),
-            };
-            let client = *access.members.get(&key).ok_or_else(nowhere)?;
-            let stream = host.forward(&client.to_string()).await?;
-            let api = Api::open(stream, client.ip(), credentials).await.map_err(unreachable)?;
-            ask(api).await.map_err(unreachable)
-        });
-        asked.await.map_err(|why| causes(&why))
+        ask_etcd(self.etcd, &self.run_config.etcd, ask).await
     }
 
     /// Registers the control plane on all etcd hosts, and signs the requests on the first one that can. Releases the locks on the etcd
@@ -178,6 +158,37 @@ impl ControlPlane<'_> {
         let name = self.run_config.etcd.name.to_string();
         Claim { kind: etcd_client::KIND.to_owned(), name, id: None, given: None }
     }
+}
+
+/// Asks all members through their hosts, and returns the first answer, or else the errors of all members.
+pub(crate) async fn ask_etcd<T: Send, A>(
+    etcd: &Fleet,
+    access: &etcd_client::Access,
+    ask: impl Fn(Api) -> A + Sync,
+) -> Result<T, String>
+where
+    A: Future<Output = Result<T, CallError>> + Send,
+{
+    let issued = issue(etcd, access, "terraform-provider-ha", CERTIFICATE_LIFETIME).await;
+    let issued = issued.map_err(|why| CommonCause::clauses(&why))?;
+    let credentials = Credentials::new(&access.ca, &issued.certificate, &issued.key);
+    let (credentials, ask) = (&credentials.map_err(|it| chain(&it))?, &ask);
+    let asked = etcd.first(async |key, host| {
+        let unreachable = |error: CallError| {
+            let (host, source) = (host.name().clone(), Box::new(error));
+            HostError::Unreachable { host, source }
+        };
+        let nowhere = || HostError::Failed {
+            host: host.name().clone(),
+            call: "check etcd for existing objects".to_owned(),
+            reason: "the etcd member on this host has no client address".to_owned(),
+        };
+        let client = *access.members.get(&key).ok_or_else(nowhere)?;
+        let stream = host.forward(&client.to_string()).await?;
+        let api = Api::open(stream, client.ip(), credentials).await.map_err(unreachable)?;
+        ask(api).await.map_err(unreachable)
+    });
+    asked.await.map_err(|why| causes(&why))
 }
 
 /// Returns the configuration that this run writes to the records.

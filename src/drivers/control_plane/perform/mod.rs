@@ -43,6 +43,7 @@ impl ControlPlane<'_> {
             Step::Reset { hosts } => self.clean(&Self::keys(hosts), Keys::AsideForRecovery).await,
             Step::Recover { hosts } => self.recover(hosts).await,
             Step::StoreBundle { from, hosts } => self.store_bundle(from.as_ref(), hosts).await,
+            Step::UpdateEtcdBundle { from } => self.update_etcd_bundle(from.as_ref()).await,
             Step::ShareKeyring { hosts } => self.share_keyring(hosts).await,
             Step::RotateKeys { phase, hosts } => self.rotate_keys(*phase, hosts).await,
             Step::ForgetBundle { hosts } => self.forget_bundle(hosts).await,
@@ -98,6 +99,9 @@ impl ControlPlane<'_> {
                     self.observations.get(it).is_some_and(super::HostObservation::is_ours)
                 };
                 let keys = keys.filter(is_ours).collect();
+                if *is_purged {
+                    self.purge_etcd_bundle().await;
+                }
                 let becomes = if *is_purged { Keys::Deleted } else { Keys::Aside };
                 self.clean(&keys, becomes).await?;
                 self.unregister_from_etcd().await;

@@ -100,6 +100,8 @@ impl Programs {
                 Ok(())
             }
             Question::Count => return Ok(Answer::Count(self.has_objects.into())),
+            Question::Bundle(key) => return Ok(Answer::Bundle(self.bundles.get(&key).cloned())),
+            Question::SetBundle(key, text) => self.set_bundle(key, text),
             Question::Pass => {
                 self.pass(id, &mut cluster, &present);
                 Ok(())
@@ -110,6 +112,19 @@ impl Programs {
         self.evict(hosts, id);
         self.keep_up(hosts);
         Ok(Answer::Done)
+    }
+
+    fn set_bundle(&mut self, key: String, text: Option<String>) -> Result<(), Status> {
+        match text {
+            Some(_) if self.has_alarm() => {
+                return Err(Status::resource_exhausted(
+                    "etcdserver: mvcc: database space exceeded",
+                ));
+            }
+            Some(text) => self.bundles.insert(key, text),
+            None => self.bundles.remove(&key),
+        };
+        Ok(())
     }
 
     /// Ends the processes of members that were removed from the cluster.

@@ -183,13 +183,18 @@ impl<P: SimulatedPrograms + AsMut<Programs>> Player for MemberProcess<P> {
             | Question::Members
             | Question::Alarms
             | Question::Count
+            | Question::Bundle(_)
             | Question::TryWrite
             | Question::Hash => false,
             Question::Pass => machines.programs().as_mut().is_first_of_many(),
             _ => !machines.programs().as_mut().is_too_early(&machines.hosts, &self.at, &question),
         };
         let failure = if is_change {
-            machines.change(format!("etcd on {}: {question:?}", self.at))
+            let what = match &question {
+                Question::SetBundle(..) => "update the recovery bundle".to_owned(),
+                other => format!("{other:?}"),
+            };
+            machines.change(format!("etcd on {}: {what}", self.at))
         } else {
             None
         };

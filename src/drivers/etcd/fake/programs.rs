@@ -35,6 +35,8 @@ pub(crate) struct Programs {
     pub(super) asked: usize,
     /// True if a control plane has written objects.
     pub(crate) has_objects: bool,
+    /// The recovery bundles of control planes, by their keys.
+    pub(crate) bundles: BTreeMap<String, String>,
     /// The time that a member needs to hash its data.
     pub(crate) hash_time: Duration,
     /// The times at which members were asked for a hash, oldest first.

@@ -1,6 +1,7 @@
 //! Retrieval of the snapshot to restore. It is verified on one host before any other gets it.
 
 use formats::backup::Manifest;
+use formats::recovery::open;
 use host::messages::UnpackSnapshotReply;
 use host::{Feed, Host, HostError, HostName};
 use planner::artifacts::Digest;
@@ -57,7 +58,9 @@ impl Restore<'_, '_> {
         let manifest = manifest.map_err(|it| self.failed(&it.to_string()))?;
         let known = self.known_clients();
         self.notify(UNREADABLE, missing_keys(&manifest, &known));
-        self.warn_of_unreadable(&Secrets::of(&reply.secrets, &known));
+        if !self.brings_keys(reply) {
+            self.warn_of_unreadable(&Secrets::of(&reply.secrets, &known));
+        }
         self.notify(HOLDS_API_SERVERS, before_upgrade(&manifest));
         self.upgrade.clone_from(&manifest.before_upgrade);
         Ok(origin(manifest))
@@ -75,8 +78,10 @@ impl Restore<'_, '_> {
         };
         let known = self.known_clients();
         let mut secrets = Secrets::of(&reply.secrets, &known);
-        let has_clients = self.cluster.observations.values().any(|it| !it.consumers.is_empty());
-        self.is_adoptable = !has_clients && secrets.are_all_unencrypted();
+        self.is_adoptable = !self.has_clients() && secrets.are_all_unencrypted();
+        if self.brings_keys(reply) {
+            secrets.unreadable.clear();
+        }
         if self.requested.allows_unreadable_secrets {
             self.warn_of_unreadable(&secrets);
             secrets.unreadable.clear();
@@ -98,10 +103,21 @@ impl Restore<'_, '_> {
         Ok(Foreign { minor, unreadable: secrets.unreadable })
     }
 
+    fn has_clients(&self) -> bool {
+        self.cluster.observations.values().any(|it| !it.consumers.is_empty())
+    }
+
+    /// Returns true if the next control plane can recover its keys from the bundle in the snapshot. A control plane that already uses
+    /// the cluster keeps its own keys.
+    fn brings_keys(&self, reply: &UnpackSnapshotReply) -> bool {
+        let identity = self.requested.identity.as_ref().and_then(|it| it.expose().parse().ok());
+        !self.has_clients() && identity.is_some_and(|it| open(&reply.recovery_bundle, &it).is_ok())
+    }
+
     fn warn_of_unreadable(&mut self, secrets: &Secrets) {
         if !secrets.unreadable.is_empty() {
             let line = format!(
-                "When etcd was restored, the key of some Secrets was missing: {}. That is expected when you recover a lost cluster, because the bundle in `recover_from` brings the key. Without that bundle, API servers cannot read these Secrets. `terraform-provider-ha status` names any Secret that they cannot decrypt",
+                "When etcd was restored, the key of some Secrets was missing: {}. The control plane can recover it from the bundle in `recover_from` or in the snapshot, if `recovery_identity` of the provider opens that bundle. Otherwise API servers cannot read these Secrets. `terraform-provider-ha status` names any Secret that they cannot decrypt",
                 secrets.unreadable.join(", ")
             );
             self.notify(UNREADABLE, vec![line]);

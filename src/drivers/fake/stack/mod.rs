@@ -66,6 +66,10 @@ impl AsMut<kubernetes::Programs> for Stack {
 
 impl SimulatedPrograms for Stack {
     fn advance(&mut self, hosts: &Hosts, now: Instant) {
+        if self.kubernetes.bundles != self.etcd.bundles {
+            self.kubernetes.bundles.clone_from(&self.etcd.bundles);
+            self.updated = None;
+        }
         // Most calls change nothing. A change of etcd's members takes effect only after the first update that follows it.
         match &mut self.updated {
             Some((at, 2..)) if *at == now => return,
@@ -133,6 +137,7 @@ impl Stack {
         };
         self.etcd.has_objects = !objects.is_empty();
         self.kubernetes.restore(objects);
+        self.etcd.bundles.clone_from(&self.kubernetes.bundles);
     }
 
     /// Gives each running proxy the serving members of the cluster that it reaches.

@@ -92,6 +92,8 @@ impl Describes for ControlPlane {
     }
 
     fn fill_computed(model: &mut ControlPlaneModel) {
+        // An imported record may lack the attribute, which has no default.
+        model.recovery_recipients = model.recovery_recipients.or_default().into();
         complete(model);
     }
 
@@ -159,9 +161,13 @@ impl Converges for ControlPlane {
             },
         )?;
         let cluster = wanted.name.or_default();
-        let is_lost = prior.is_some_and(|it| recovery::is_lost(it, wanted, private));
-        let recovery =
-            if is_new || is_lost { recovery::keys(client, wanted, prior, &desired)? } else { None };
+        let is_lost = prior.is_some_and(|it| recovery::is_lost(client, it, wanted, private));
+        let (recovery, etcd_recovery) = if is_new || is_lost {
+            let given = recovery::keys(client, wanted, prior, &desired)?;
+            (given, recovery::from_etcd(client, wanted, prior, &desired)?)
+        } else {
+            (None, None)
+        };
         let called = format!("kubernetes-{cluster}").parse();
         let run_config = RunConfig {
             called: called.map_err(|_| unknown::<Self>())?,
@@ -186,6 +192,7 @@ impl Converges for ControlPlane {
             hosts: Arc::clone(&client.hosts),
             programs: Arc::new(programs(client, Project::Kubernetes)?),
             recovery,
+            etcd_recovery,
             old_hosts: if is_new { migration::old_hosts(client, wanted)? } else { None },
             etcd: access,
             desired,
@@ -233,9 +240,13 @@ impl Converges for ControlPlane {
         if is_done && left.is_none() {
             converged.stopped = world.remove_retired_cas(run).await;
         }
+        if is_done {
+            Box::pin(world.take_due_snapshots(run)).await;
+        }
         let in_cluster = if is_done { world.conclude_postponed_work().await } else { Vec::new() };
         let left = left.into_iter().chain(in_cluster.iter().map(postponement::warning_of_work));
-        let warnings = network.into_iter().chain(left).collect();
+        let without_kms = world.has_recovered_without_kms().then(recovery::without_kms);
+        let warnings = network.into_iter().chain(without_kms).chain(left).collect();
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
 

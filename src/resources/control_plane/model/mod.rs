@@ -55,8 +55,8 @@ model! {
     /// successful apply. Restarts and removals that need a new node are postponed to the next apply, with a warning.
     ///
     /// The keys for the CAs, service accounts and Secrets are stored only on the nodes, and are the same on all of them. They are lost with
-    /// the last node, and without them no etcd snapshot can be read. Set `recovery_recipients` to get a bundle that restores the keys.
-    /// Keep a copy of the bundle, and the private key that decrypts it, separately from the nodes and the state.
+    /// the last node, and without them no etcd snapshot can be read. They are therefore sealed for `recovery_recipients` in a
+    /// bundle, which is kept in etcd and so in every snapshot. Keep the private key separately from the nodes and the state.
     ///
     /// Each API server reaches etcd through a proxy on its node, which moves it away from a member that fails.
     ///
@@ -177,9 +177,10 @@ model! {
         /// A plan fails if the attribute is omitted. To allow a destroy, it only warns for an existing control plane with
         /// `deletion_protection = false`, which keeps its recipients.
         recovery_recipients: Value<Vec<String>> = optional().or_computed().changes_online(),
-        /// A saved copy of `recovery_bundle`, which the provider decrypts with its `recovery_identity`. It is used at creation, and when
-        /// no node has the keys any more. In that case the nodes are set up again in place, as the plan shows. Otherwise it is ignored.
-        /// The etcd cluster with the objects must be available.
+        /// A saved copy of `recovery_bundle`, which the provider decrypts with its `recovery_identity`. It takes precedence over the
+        /// bundle in etcd, so set it if that one is missing or too old. It is used at creation, and when no node has the keys any more.
+        /// In that case the nodes are set up again in place, as the plan shows. Otherwise it is ignored. The etcd cluster with the
+        /// objects must be available.
         recover_from: Value<String> = optional().records_change().check(text("a text that begins with `-----BEGIN AGE ENCRYPTED FILE-----`", |it| it.trim_start_matches('\u{feff}').trim_start().starts_with("-----BEGIN AGE ENCRYPTED FILE-----"))).check(document_size()),
         /// Control plane hosts of the kubeadm cluster that this control plane takes over, by name. `terraform-provider-ha migrate`
         /// writes it together with `recover_from`. The creation starts no API server until these hosts are seen to have stopped theirs,
@@ -189,8 +190,8 @@ model! {
         lost_hosts: Value<BTreeSet<String>> = optional().default(Datum::Set(Set(Vec::new()))).records_change(),
         /// Refuses to destroy the control plane.
         deletion_protection: Value<bool> = optional().default(true).records_change(),
-        /// Treatment of the keys on destroy: `keep` renames them to `*.aside-*` on each host, and `purge` deletes them. The objects stay
-        /// in etcd in both cases.
+        /// Treatment of the keys on destroy: `keep` renames them to `*.aside-*` on each host, and `purge` deletes them and their
+        /// recovery bundle in etcd. The objects stay in etcd in both cases.
         on_destroy: Value<String> = optional().default("keep").records_change().check(one_of(&["keep", "purge"])),
         /// Steps that the apply of this plan performs, in order. Unlike the warning that lists them, they are part of a saved plan.
         planned_steps: Value<Vec<String>> = computed().lists_steps(),
@@ -205,8 +206,8 @@ model! {
         /// The `address:port` of each API server, by node name. Use it as `backends` of an `ha_load_balancer`.
         api_servers: Value<BTreeMap<String, Value<String>>> = computed(),
         /// The keys for the CAs, service accounts and Secrets, encrypted on a node to `recovery_recipients`. It is a text in the age
-        /// format, so the `age` tool can decrypt it too. It changes when the recipients or the keys change. Null if there are no
-        /// recipients.
+        /// format, so the `age` tool can decrypt it too. It changes when the recipients or the keys change, and etcd has a copy.
+        /// Null if there are no recipients.
         recovery_bundle: Value<String> = computed(),
         /// Differences on the hosts that an apply would repair, one sentence each. Empty if the hosts match the configuration.
         drift: Value<Vec<String>> = computed().planned_as(Datum::List(Vec::new())),

@@ -2,6 +2,7 @@
 
 pub(super) mod ca_users;
 pub(super) mod forecast;
+pub(super) mod key_advice;
 pub(super) mod postponement;
 pub(super) mod recovery;
 mod replacement;
@@ -51,9 +52,10 @@ impl Plans for ControlPlane {
         change.private.unreachable.extend(&common.suspended & &common.unreachable);
         let planned = &mut change.planned;
         let prior = change.prior.as_ref().map(|it| &it.state);
-        let is_lost = prior.is_some_and(|it| recovery::is_lost(it, planned, &change.private));
-        recovery::plan_cas(planned, is_lost);
-        let recovers = (prior.is_none() || is_lost) && !planned.recover_from.is_null();
+        let is_lost =
+            prior.is_some_and(|it| recovery::is_lost(client, it, planned, &change.private));
+        let recovers = recovery::is_expected(client, prior, planned, is_lost);
+        recovery::plan_cas(planned, is_lost && recovers);
         let known = if recovers { Known::Recovered } else { Known::Observed(&change.private.cas) };
         let findings = &change.private.common.findings;
         let mut cas = planned.plan_cas(prior, findings, known);
@@ -62,11 +64,13 @@ impl Plans for ControlPlane {
         upgrade::plan(prior, planned);
         super::model::cluster::plan(prior, planned, is_lost);
         let mut found = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
-        found.extend(recovery::require_recipients(&change.config, prior.is_some()));
+        found.extend(key_advice::require_recipients(&change.config, prior.is_some()));
         found
             .extend(prior.map(|it| check_change(it, planned, &change.private)).unwrap_or_default());
         found.extend(replacement::check(client, prior, planned, &change.private));
-        found.extend(super::spec::ranges::check_new(planned).filter(|_| prior.is_none()));
+        found.extend(
+            super::spec::ranges::check_new(planned).filter(|_| prior.is_none() && !recovers),
+        );
         found.extend(std::mem::take(&mut cas.errors));
         found.extend(planned.verify_ca(prior, &cas));
         found.extend(check_create_timeout::<Self>(prior, &planned.timeouts));
@@ -92,7 +96,8 @@ impl Plans for ControlPlane {
             found.extend(recovery::check(client, planned, prior, &desired));
         }
         found.extend(postponement::check_departures(planned, &change.private));
-        let step_plan = steps::step_plan(prior, planned, &desired, is_lost, &change.private);
+        let step_plan =
+            steps::step_plan(prior, planned, &desired, (is_lost, recovers), &change.private);
         let is_protected = planned.deletion_protection.known() != Some(&false);
         let refusal = step_plan.refusal.iter();
         found.extend(refusal.map(|it| spec::explain_early(it, is_protected)));
@@ -133,6 +138,9 @@ impl Plans for ControlPlane {
             Some(left) => found.push(postponement::warning(&left)),
             None => change.steps.extend(steps::retired_cas(prior, planned, &change.private)),
         }
+        let changes_cas = cas.steps().next().is_some();
+        let snapshot = steps::snapshot(&desired, &step_plan.steps, changes_cas, &change.private);
+        change.steps.extend(snapshot.filter(|_| prior.is_some()));
         spare_lost_hosts::<Self, _>(change, &step_plan.steps, |step| {
             matches!(step, Step::Decommission { .. })
         });
@@ -172,7 +180,7 @@ fn check_settings(
     let login = prior.map(|it| &it.authentication);
     found.extend(authentication::admin_group_warnings(login, &planned.authentication));
     found.extend(without_renewal(prior, planned));
-    found.extend(prior.and_then(|prior| recovery::after_rotation(prior, planned)));
+    found.extend(prior.and_then(|prior| key_advice::after_rotation(prior, planned)));
     found.extend(upgrade::warnings(prior, planned));
     found
 }

@@ -1,16 +1,19 @@
-//! Planning of the `recovery_bundle` attribute, and validation of a recovery from `recover_from`.
+//! Planning of the `recovery_bundle` attribute, and of a recovery from `recover_from` or from the bundle in etcd.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use formats::recovery::{Identity, OpenError, open};
+use formats::recovery::{Bundle, Identity, OpenError, open};
 use planner::control_plane::{Desired, Encryption, Node, Refusal, StoredBundle};
 use planner::health::{About, Findings};
 use planner::name::Name;
+use planner::pki::rotation::CaSpecs;
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
-use tfplugin::value::Value;
+use tfplugin::value::{Secret, Value};
 
-use crate::drivers::control_plane::{HostObservation, LastApplied, Recovery, RecoveryError};
+use crate::drivers::control_plane::{
+    EtcdRecovery, HostObservation, LastApplied, Recovery, RecoveryError,
+};
 use crate::engine::FleetKey;
 use crate::lifecycle::host_resource::instances::gone_machines;
 use crate::provider::{Client, Unknown, Unresolved};
@@ -23,26 +26,64 @@ const SUMMARY: &str = "The keys of the control plane cannot be recovered";
 /// Returns true if the last refresh found no node that has the keys.
 ///
 /// If `recover_from` is set, an unreachable node counts as having no keys, because a rebuilt machine is unreachable until its new host
-/// key is configured. So does a node whose machine is assumed to be gone. The apply checks again, and does not use the bundle while a host
-/// may still have the keys.
+/// key is configured. So does a node whose machine is assumed to be gone. An identity may be set permanently, so for the bundle in etcd
+/// the configuration must also give up the unreachable machine. The apply checks again, and uses no bundle while a host may still have
+/// the keys.
 pub(crate) fn is_lost(
+    client: &Client,
     prior: &ControlPlaneModel,
     planned: &ControlPlaneModel,
     private: &PrivateState,
 ) -> bool {
-    let has_bundle = !planned.recover_from.is_null();
     let replaced = gone_machines::<ControlPlane>(Some(prior), planned);
     let is_bare = |key: &String| {
-        private.bare.contains(key)
-            || has_bundle && (private.unreachable.contains(key) || replaced.contains(key))
+        if private.bare.contains(key) {
+            return true;
+        }
+        let is_unreachable = private.unreachable.contains(key);
+        if !planned.recover_from.is_null() {
+            return is_unreachable || replaced.contains(key);
+        }
+        let is_gone = replaced.contains(key) || is_unreachable && is_given_up(prior, planned, key);
+        is_gone && can_open_etcd_bundle(client, prior)
     };
     let mut keys = nodes(prior).map(|(key, _)| key).peekable();
     keys.peek().is_some() && keys.all(is_bare)
 }
 
+/// Returns true if the plan removes a node, gives it another host key, or lists it in `lost_hosts`.
+fn is_given_up(prior: &ControlPlaneModel, planned: &ControlPlaneModel, key: &String) -> bool {
+    let host_key = |model: &ControlPlaneModel| {
+        model.nodes.known()?.get(key).map(|node| node.host.or_default().host_key)
+    };
+    host_key(prior) != host_key(planned) || planned.lost_hosts.or_default().contains(key)
+}
+
+/// Returns true if the control plane keeps a bundle in etcd, and the provider may have an identity.
+fn can_open_etcd_bundle(client: &Client, model: &ControlPlaneModel) -> bool {
+    let lacks_identity = matches!(client.recovery_identity(), Err(Unresolved::Invalid(_)));
+    !lacks_identity && !recipients(model).is_empty()
+}
+
+/// Returns true if the plan expects the keys to come from a bundle. Only the apply sees the bundle in etcd, so the plan of a creation
+/// expects one if etcd was restored.
+pub(crate) fn is_expected(
+    client: &Client,
+    prior: Option<&ControlPlaneModel>,
+    planned: &ControlPlaneModel,
+    is_lost: bool,
+) -> bool {
+    let has_bundle = !planned.recover_from.is_null();
+    if let Some(prior) = prior {
+        return is_lost && (has_bundle || can_open_etcd_bundle(client, prior));
+    }
+    let is_restored = 0 < planned.etcd.or_default().generation.or_default();
+    has_bundle || is_restored && can_open_etcd_bundle(client, planned)
+}
+
 /// Marks the CAs as unknown for a recovery: a bundle may be from another phase of a CA rotation than the state.
-pub(crate) fn plan_cas(planned: &mut ControlPlaneModel, is_lost: bool) {
-    if is_lost && !planned.recover_from.is_null() && planned.cas().is_managed() {
+pub(crate) fn plan_cas(planned: &mut ControlPlaneModel, recovers: bool) {
+    if recovers && planned.cas().is_managed() {
         planned.ca_certificate = Value::Unknown;
     }
 }
@@ -160,8 +201,7 @@ pub(crate) fn keys(
         Unresolved::Invalid(error) => Unresolved::Invalid(error.at(at.clone())),
         unknown @ Unresolved::Unknown(_) => unknown,
     })?;
-    let unseal = |text: &str| identity.expose().parse::<Identity>().and_then(|it| open(text, &it));
-    let bundle = unseal(text).map_err(|why| {
+    let bundle = unseal(text, identity).map_err(|why| {
         let hint = match why {
             OpenError::Identity => "Set `recovery_identity` of the provider, or HA_RECOVERY_IDENTITY, to the complete line with the private key.",
             OpenError::OtherRecipients => "Set `recovery_identity` of the provider to the private key of one of `recovery_recipients`.",
@@ -171,6 +211,37 @@ pub(crate) fn keys(
     })?;
     let bundle =
         migration::converted(bundle, planned, prior.is_some()).map_err(Unresolved::Invalid)?;
+    let (specs, last) = expectations(Some(identity), planned, prior, desired)?;
+    let recovery = Recovery::new(bundle, desired, &specs, last.as_ref());
+    recovery.map(Some).map_err(|why| Unresolved::Invalid(explain(&why, prior.is_some())))
+}
+
+/// Returns the inputs with which the apply opens the bundle in etcd. Returns `None` if `recover_from` takes precedence.
+pub(crate) fn from_etcd(
+    client: &Client,
+    planned: &ControlPlaneModel,
+    prior: Option<&ControlPlaneModel>,
+    desired: &Desired,
+) -> Result<Option<EtcdRecovery>, Unresolved> {
+    if !planned.recover_from.is_null() {
+        return Ok(None);
+    }
+    let identity = client.recovery_identity().ok();
+    let (cas, last) = expectations(identity, planned, prior, desired)?;
+    Ok(Some(EtcdRecovery { identity: identity.cloned(), cas, last }))
+}
+
+fn unseal(text: &str, identity: &Secret<String>) -> Result<Bundle, OpenError> {
+    open(text, &identity.expose().parse::<Identity>()?)
+}
+
+/// Returns the configured CAs and the control plane in the state, with which a bundle is compared.
+fn expectations(
+    identity: Option<&Secret<String>>,
+    planned: &ControlPlaneModel,
+    prior: Option<&ControlPlaneModel>,
+    desired: &Desired,
+) -> Result<(CaSpecs, Option<LastApplied>), Unresolved> {
     let cas = planned.cas();
     if cas.generations.iter().any(|it| it.1.is_unknown())
         || cas.trusts_previous.is_unknown()
@@ -185,15 +256,18 @@ pub(crate) fn keys(
             desired: spec::desired(state)?.ok()?,
             cas: state.cas().specs(None).ok()?,
             ca_certificate: state.ca_certificate.or_default(),
-            bundle: state.recovery_bundle.known().and_then(|it| unseal(it).ok()),
+            bundle: state
+                .recovery_bundle
+                .known()
+                .zip(identity)
+                .and_then(|(text, identity)| unseal(text, identity).ok()),
         })
     });
     let used_kms = last.as_ref().is_some_and(|it| it.desired.encryption == Encryption::Kms);
     if used_kms && desired.kms.is_none() {
         return Err(Unresolved::Invalid(spec::explain(&Refusal::NoKms)));
     }
-    let recovery = Recovery::new(bundle, desired, &specs, last.as_ref());
-    recovery.map(Some).map_err(|why| Unresolved::Invalid(explain(&why, prior.is_some())))
+    Ok((specs, last))
 }
 
 /// Turns the reason why a bundle does not fit into an error with the next action.
@@ -240,59 +314,9 @@ pub(crate) fn without_kms() -> Diagnostic {
         .hint("Set `kms.socket`, unless the Secrets have been moved to `secretbox` since.")
 }
 
-/// Refuses a configuration that omits `recovery_recipients`.
-///
-/// Terraform precedes a destroy with an ordinary plan, so a control plane that may be destroyed only gets a warning. It keeps the
-/// recipients that it has.
-pub(crate) fn require_recipients(
-    config: &ControlPlaneModel,
-    has_state: bool,
-) -> Option<Diagnostic> {
-    if !config.recovery_recipients.is_null() {
-        return None;
-    }
-    let summary = "`recovery_recipients` is not set";
-    let detail = "The CAs and the key that encrypts Secrets are created on the hosts. If those hosts are lost, a snapshot of etcd can be read only with a copy of these keys, which is encrypted to `recovery_recipients`.";
-    let may_be_destroyed = has_state && config.deletion_protection.known() == Some(&false);
-    let found = if may_be_destroyed {
-        Diagnostic::warning(summary, detail)
-    } else {
-        Diagnostic::error(summary, detail)
-    };
-    let hint = r#"Create a key, and keep key.txt away from the hosts and the state:
-
-    age-keygen -o key.txt && age-keygen -y key.txt >recovery.pub
-
-Then add this line to the module or the resource:
-
-    recovery_recipients = [trimspace(file("recovery.pub"))]
-
-For a cluster that you can afford to lose, set `recovery_recipients = []` instead."#;
-    Some(found.at(Path::root("recovery_recipients")).hint(hint))
-}
-
-/// Names the work that a rotation of keys leaves to the user.
-pub(crate) fn after_rotation(
-    prior: &ControlPlaneModel,
-    planned: &ControlPlaneModel,
-) -> Option<Diagnostic> {
-    let (before, after) = (generations(prior)?, generations(planned)?);
-    let has_new_signing_key = before.service_account_key < after.service_account_key;
-    let has_new_key = has_new_signing_key || before.encryption_key < after.encryption_key;
-    let mut tasks = Vec::new();
-    if has_new_key && !recipients(planned).is_empty() {
-        tasks.push("Copy `recovery_bundle` to a safe place again, because an older copy lacks the new keys.");
-    }
-    if has_new_signing_key {
-        tasks.push("Tokens of the previous service account key stay valid. To end that, wait a day, set `trust_previous_service_account_key = false`, and apply.");
-    }
-    let warning = Diagnostic::warning("Your steps after the key rotation", tasks.join("\n\n"));
-    (!tasks.is_empty()).then(|| warning.at(Path::root("rotations")))
-}
-
 #[cfg(test)]
 mod tests {
-    use formats::recovery::{Bundle, Share, seal};
+    use formats::recovery::{Share, seal};
     use rcgen::KeyPair;
     use serde_json::{Value as Json, json};
 

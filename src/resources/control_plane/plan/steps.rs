@@ -15,7 +15,7 @@ use tfplugin::value::Value;
 
 use super::postponement;
 use super::upgrade::Change;
-use crate::drivers::control_plane::{RemoveRetiredCas, with_generation};
+use crate::drivers::control_plane::{RemoveRetiredCas, SNAPSHOT_STEP, with_generation};
 use crate::engine::{ApprovedChanges, steps_of};
 use crate::lifecycle::host_resource::instances::old_machines;
 use crate::lifecycle::host_resource::{PlannedSteps, possibly_replaced_hosts};
@@ -24,16 +24,18 @@ use crate::resources::control_plane::spec::desired as specified;
 use crate::resources::control_plane::{ControlPlane, Last, PrivateState};
 
 /// Predicts the steps, assuming that every host is reachable and every component is ready. `is_lost` is true if no host has the keys.
-/// `private` holds the findings of the last refresh.
+/// `recovers` is true if a bundle is expected to bring them. `private` holds the findings of the last refresh.
 pub(crate) fn step_plan(
     prior: Option<&ControlPlaneModel>,
     planned: &ControlPlaneModel,
     desired: &Desired,
-    is_lost: bool,
+    (is_lost, recovers): (bool, bool),
     private: &PrivateState,
 ) -> PlannedSteps<Step, Refusal, Observed> {
     let begun = private.begun.parts();
-    let mut observed = observed(prior, planned, desired, is_lost, private);
+    let mut observed = observed(prior, planned, desired, (is_lost, recovers), private);
+    observed.in_cluster.is_bundle_outdated =
+        prior.is_some_and(|it| is_etcd_bundle_outdated(it, planned, desired, private));
     private.remaining.add_to(&mut observed);
     add_begun(&mut observed, &begun);
     if let Some(rotation) = private.key_rotation {
@@ -53,6 +55,10 @@ pub(crate) fn step_plan(
     // A recovery bundle, or a creation that was interrupted, may have a previous service account key.
     if (prior.is_none() || is_lost) && !desired.trusts_previous_account_key {
         approved.add(Kind::Remove, desired.nodes.keys().map(Name::as_str));
+    }
+    // Only the apply sees whether etcd has objects and their bundle. It writes these keys only to hosts that have none.
+    if prior.is_none() || is_lost {
+        approved.add(Kind::Restore, desired.nodes.keys().map(Name::as_str));
     }
     PlannedSteps { steps: found.steps, approved, refusal: found.end.refusal(), observed }
 }
@@ -112,6 +118,34 @@ pub(crate) fn retired_cas(
     (was_found || has_rotated && (ends || is_restored)).then(|| RemoveRetiredCas.to_string())
 }
 
+/// Returns true if the bundle in etcd may differ from the wanted one, even if the nodes keep theirs.
+fn is_etcd_bundle_outdated(
+    prior: &ControlPlaneModel,
+    planned: &ControlPlaneModel,
+    desired: &Desired,
+    private: &PrivateState,
+) -> bool {
+    if desired.recipients.is_empty() {
+        return prior.recovery_bundle.is_known();
+    }
+    let (was, is) = (prior.etcd.or_default(), planned.etcd.or_default());
+    let is_restored = was.generation != is.generation || was.id != is.id;
+    is_restored || private.common.findings.has(About::EtcdBundle)
+}
+
+/// Returns the step that takes snapshots, if the bundle is sealed again or etcd lacks it. `changes_cas` is true if a CA rotation follows
+/// the `steps`.
+pub(crate) fn snapshot(
+    desired: &Desired,
+    steps: &[Step],
+    changes_cas: bool,
+    private: &PrivateState,
+) -> Option<String> {
+    let seals = steps.iter().any(|it| matches!(it, Step::StoreBundle { from: None, .. }));
+    let is_due = seals || changes_cas || private.common.findings.has(About::EtcdBundle);
+    (is_due && !desired.recipients.is_empty()).then(|| SNAPSHOT_STEP.to_owned())
+}
+
 /// Replaces the keyring that follows from the state by the observed one. They differ after an interrupted apply.
 fn set_key_rotation(observed: &mut Observed, rotation: Rotation) {
     for node in observed.nodes.values_mut().chain(observed.former.values_mut()) {
@@ -153,7 +187,7 @@ fn observed(
     prior: Option<&ControlPlaneModel>,
     planned: &ControlPlaneModel,
     desired: &Desired,
-    is_lost: bool,
+    (is_lost, recovers): (bool, bool),
     private: &PrivateState,
 ) -> Observed {
     let before = prior.and_then(specified).and_then(Result::ok);
@@ -212,7 +246,7 @@ fn observed(
             }
             // A recovery bundle may contain the unmanaged keys, so the apply compares them.
             let is_recovered = is_lost
-                && !planned.recover_from.is_null()
+                && recovers
                 && (desired.rotations.encryption_key != 1
                     || private.key_rotation.is_some_and(|it| 0 < it.revision));
             facts.unmanaged =
@@ -230,7 +264,6 @@ fn observed(
         |it: &MachineId| wanted.values().filter_map(Node::seen).any(|facts| facts.machine == *it);
     let former = old.iter().filter(|it| !stays(&it.1));
     let former = former.map(|(key, machine)| (key.clone(), facts(key, machine.clone())));
-    let may_recover = (prior.is_none() || is_lost) && !planned.recover_from.is_null();
     // The plan does not know the leader, and assumes that it is the first node.
     let leader = || old.first().map_or(Leader::Vacant, |it| leader(&it.1, &wanted));
     let mut former: BTreeMap<_, _> = former.collect();
@@ -246,7 +279,7 @@ fn observed(
         has_upgrade_snapshot: false,
         in_cluster: InCluster::default(),
         has_admins: prior.map(|_| !private.common.findings.has(About::Binding)),
-        recovery: may_recover.then(|| KeysId(String::new())),
+        recovery: recovers.then(|| KeysId(String::new())),
         failed: BTreeMap::new(),
         nodes: wanted,
     }

@@ -7,12 +7,9 @@ use tfplugin::path::Path;
 use crate::reports::explain::refused;
 use crate::resources::control_plane::model::ControlPlaneModel;
 
-/// Refuses a new cluster whose pods could not get an address of the family of its nodes and Services. A cluster that is recovered or
-/// migrated has to keep its ranges.
+/// Refuses a new cluster whose pods could not get an address of the family of its nodes and Services. Do not call it for a cluster that
+/// is recovered or migrated, which has to keep its ranges.
 pub(crate) fn check_new(planned: &ControlPlaneModel) -> Option<Diagnostic> {
-    if !planned.recover_from.is_null() || !planned.migrate_from.is_null() {
-        return None;
-    }
     let services: Cidr = planned.service_cidrs.known()?.first()?.parse().ok()?;
     let [pods] = &planned.pod_cidrs.known()?[..] else { return None };
     let (family, example) =

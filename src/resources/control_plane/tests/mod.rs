@@ -124,6 +124,11 @@ pub(crate) fn postponed_work() -> Vec<Diagnostic> {
     for work in [ClusterWork::Bindings, ClusterWork::Election, ClusterWork::RetiredCas] {
         causes.push((work, format!("Kubernetes refused a request: {refusal}")));
     }
+    let full =
+        "a: cannot update the recovery bundle in etcd: etcdserver: mvcc: database space exceeded";
+    causes.push((ClusterWork::EtcdBundle, format!("The request to etcd failed: {full}")));
+    let failed = "the backup prod_nightly failed: a: no space left on device";
+    causes.push((ClusterWork::Snapshot, format!("A snapshot could not be taken: {failed}")));
     let all = causes.into_iter().map(|(work, cause)| PostponedWork::new(work, cause));
     all.map(|it| postponement::warning_of_work(&it)).collect()
 }
@@ -151,7 +156,7 @@ pub(crate) fn rotation_warning() -> Option<Diagnostic> {
         let rotations = json!({"service_account_key": generation});
         applied(&json!({"rotations": rotations, "recovery_recipients": recipients})).0
     });
-    plan::recovery::after_rotation(&before, &after)
+    plan::key_advice::after_rotation(&before, &after)
 }
 
 /// Returns the warning of a plan that changes `auto_renew` like this.

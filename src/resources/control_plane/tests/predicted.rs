@@ -22,6 +22,7 @@ async fn predicts_create() {
         "bind ha:cluster-admins to cluster-admin through the API server on a",
         "start kube-controller-manager, kube-scheduler on a, b, c",
         "seal the keys in a recovery bundle and store it on a, b, c",
+        "store the recovery bundle in etcd",
     ];
     assert_eq!(steps(None, json!({})).await, expected);
 }
@@ -95,8 +96,9 @@ async fn restarts_only_readers_of_change() {
     // No refresh has seen that the API server uses its proxy.
     let others = etcd(json!({"endpoints": ["https://198.51.100.3:2379"]}));
     check(json!({"etcd": others}), &[proxy, &server("etcd endpoints changed")]).await;
-    // The restore itself restarts the components.
-    check(json!({"etcd": etcd(json!({"generation": 1}))}), &[files]).await;
+    // The restore itself restarts the components. It may bring back an older bundle.
+    let store = "store the recovery bundle in etcd";
+    check(json!({"etcd": etcd(json!({"generation": 1}))}), &[files, store]).await;
     let issue_certificates = "issue or renew the keys and certificates on a";
     check(json!({"endpoint": "other.example.test:6443"}), &[issue_certificates]).await;
     check(json!({"certificates": {"extra_sans": ["vip.example.test"]}}), &[issue_certificates])
@@ -201,9 +203,12 @@ async fn keeps_bundle_until_changed() {
     let turned = [OTHER_RECIPIENT, RECIPIENT];
     assert_eq!(bundle(Some(with(&two)), with(&turned)).await, BUNDLE.into());
     let seal = "seal the keys in a recovery bundle and store it on a, b, c";
-    assert_eq!(steps(Some(json!({})), with(&two)).await, [seal]);
+    let (store, snapshot) =
+        ("store the recovery bundle in etcd", crate::drivers::control_plane::SNAPSHOT_STEP);
+    assert_eq!(steps(Some(json!({})), with(&two)).await, [seal, store, snapshot]);
+    let from_etcd = "remove the recovery bundle from etcd: `recovery_recipients` is empty";
     let remove = "remove the recovery bundle from a, b, c: `recovery_recipients` is empty";
-    assert_eq!(steps(Some(json!({})), with(&[])).await, [remove]);
+    assert_eq!(steps(Some(json!({})), with(&[])).await, [from_etcd, remove]);
     let joins = steps(Some(json!({"nodes": nodes("a b")})), json!({})).await;
     assert!(joins.contains(&"copy the recovery bundle from a to c".to_owned()), "{joins:?}");
 }
@@ -249,7 +254,7 @@ async fn predicts_recovery() {
     // Without a bundle only a destroy is possible, so the plan must not fail.
     let reported = reported_with(Some(&json!({})), &json!({}), bare(&["a", "b", "c"])).await;
     assert!(!reported.diags.has_errors() && reported.steps.is_empty(), "{reported:?}");
-    let hint = "With its recovery bundle in `recover_from`";
+    let hint = "With `recovery_identity` of the provider set";
     let printed: Vec<_> = reported.diags.iter().map(Diagnostic::detail).collect();
     assert!(printed.iter().any(|it| it.contains(hint)), "{printed:?}");
     let reported = reported_with(Some(&json!({})), &json!({}), unreachable(&["b", "c"])).await;

@@ -17,19 +17,22 @@ async fn lists_phases_in_order() {
     let secrets = json!({"rotations": {"encryption_key": 2}});
     assert_eq!(
         phases(json!({}), secrets.clone()).await,
-        "add restart seal switch restart seal encrypt restart"
+        "add restart seal store switch restart seal store encrypt restart take"
     );
     assert!(reported(Some(&json!({})), &secrets).await.planned.recovery_bundle.is_unknown());
     let restored = edited(secrets.clone(), &json!({"etcd": etcd(json!({"generation": 1}))}));
-    assert_eq!(phases(secrets, restored).await, "restart update encrypt restart");
+    assert_eq!(phases(secrets, restored).await, "restart update store encrypt restart");
 
     let accounts = json!({"rotations": {"service_account_key": 2}});
-    assert_eq!(phases(json!({}), accounts.clone()).await, "add restart seal switch restart seal");
+    assert_eq!(
+        phases(json!({}), accounts.clone()).await,
+        "add restart seal store switch restart seal store take"
+    );
     let last = edited(accounts.clone(), &json!({"trust_previous_service_account_key": false}));
-    assert_eq!(phases(accounts, last).await, "stop restart seal");
+    assert_eq!(phases(accounts, last).await, "stop restart seal store take");
 
     let kms = json!({"encryption_at_rest": "kms", "kms": {"socket": "/run/kms.sock"}});
-    assert_eq!(phases(json!({}), kms).await, "restart switch restart seal encrypt");
+    assert_eq!(phases(json!({}), kms).await, "restart switch restart seal store encrypt take");
 }
 
 #[tokio::test]
@@ -60,7 +63,8 @@ async fn lists_removal_of_retired_cas() {
         (&ended, &ended, false),
         (&ended, &restored, true),
     ] {
-        let steps = reported(Some(prior), edit).await.steps;
+        let mut steps = reported(Some(prior), edit).await.steps;
+        steps.retain(|it| !it.starts_with("take a snapshot"));
         let is_last = steps.last().is_some_and(|it| it.starts_with("remove retired CAs"));
         assert_eq!(is_last, is_listed, "{prior} to {edit}");
     }

@@ -7,7 +7,10 @@ use sha256::Sha256;
 
 use super::walk::Leaf;
 use super::{Damage, Source};
+use crate::recovery::is_etcd_key;
 
+/// Prefix of the keys of Kubernetes objects.
+const OBJECTS: &str = "/registry";
 /// Prefix of the keys of Kubernetes Secrets.
 const SECRETS: &[u8] = b"/registry/secrets/";
 /// Start of an encrypted value, which continues with `PROVIDER:VERSION:KEY:` (`k8s.io/apiserver/pkg/server/options/encryptionconfig`).
@@ -31,6 +34,8 @@ pub struct SecretEncryption {
 pub struct Survey {
     /// The encryption of the current Secrets, sorted by provider and key. Older revisions and deleted Secrets do not count.
     pub secrets: Vec<SecretEncryption>,
+    /// The sealed recovery bundle of the control plane that owns these Secrets.
+    pub recovery_bundle: Option<String>,
     /// True if etcd's own authentication is enabled.
     pub has_auth: bool,
     /// Target version of a downgrade that is in progress.
@@ -58,6 +63,9 @@ pub(super) struct Surveyor {
 impl Surveyor {
     /// Records a change of a key. `value` is `None` for a deletion. Changes must arrive in the order of their revisions.
     pub(super) fn change(&mut self, key: &[u8], value: Option<&[u8]>) {
+        if is_etcd_key(key, OBJECTS) {
+            self.survey.recovery_bundle = value.map(|it| String::from_utf8_lossy(it).into_owned());
+        }
         if !key.starts_with(SECRETS) {
             return;
         }

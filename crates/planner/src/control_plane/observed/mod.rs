@@ -17,6 +17,7 @@ use super::desired::version::Version;
 use super::files::etcd_proxy::ProxyState;
 use super::phases::key_rotation::Rotation;
 use super::phases::minor_versions::Minors;
+use super::refusal::unusable_bundle::UnusableBundle;
 use crate::host::{Certificates, MachineId, Owner, Unit};
 use crate::kubeadm::Obstacle;
 use crate::name::Name;
@@ -66,6 +67,10 @@ pub struct InCluster {
     pub undecryptable: Option<UndecryptableSecret>,
     /// True if this run has found expired certificates, whose replacement may need restarts in spite of such a Secret.
     pub had_invalid_certificates: bool,
+    /// True if etcd may have another recovery bundle than the nodes, or one that the spec does not want.
+    pub is_bundle_outdated: bool,
+    /// The reason why the keys cannot be recovered from the bundle in etcd.
+    pub unusable_bundle: Option<UnusableBundle>,
 }
 
 /// The log line that explains why a component did not become ready.

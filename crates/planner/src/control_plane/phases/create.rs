@@ -1,7 +1,9 @@
 //! The creation of a control plane. It requires that all hosts are reachable.
 
 use super::rescue::CONTROLLERS;
-use super::{PhaseResult, all_hosts, differ, recovery_bundle, remove_nodes, strays};
+use super::{
+    PhaseResult, all_hosts, differ, recovery_bundle, remove_nodes, strays, unusable_bundle,
+};
 use crate::Next;
 use crate::control_plane::ClusterWork;
 use crate::control_plane::desired::extra_args::Component;
@@ -31,9 +33,16 @@ pub(crate) fn next(view: &View) -> Next<Step, Refusal> {
     let holds = |it: &Facts| it.owner.is_us() && it.is_begun && it.keys.is_some();
     let recovers = observed.recovery.is_some() && !all_hosts(observed).any(|(_, it)| holds(it));
     if !is_begun && !recovers {
+        let unusable = unusable_bundle(observed);
         match observed.data {
-            Data::Absent | Data::Adoptable => {}
-            Data::Present => return Next::Refuse(Refusal::ForeignData(prefix(view))),
+            Data::Absent => {}
+            // An adoption replaces the CAs, so a user who has a bundle must decline it first.
+            Data::Adoptable if unusable.is_none() || view.desired.recipients.is_empty() => {}
+            Data::Present | Data::Adoptable => {
+                return Next::Refuse(
+                    unusable.unwrap_or_else(|| Refusal::ForeignData(prefix(view))),
+                );
+            }
             Data::Unknown => {
                 return Next::Wait(format!(
                     "etcd to report whether it has objects below {}",

@@ -272,6 +272,11 @@ pub(crate) fn prepare(view: &View) -> PhaseResult {
 pub(crate) fn advance(view: &View) -> PhaseResult {
     let latest = Facts::with_latest_keyring(view.seen().map(|(_, facts)| facts))?;
     let mut phase = latest.rotation.next(view.desired)?;
+    // A snapshot with Secrets of the new key must also contain that key.
+    let needs_bundle = !view.desired.recipients.is_empty();
+    if phase == Phase::Switch && needs_bundle && view.has_postponed(ClusterWork::EtcdBundle) {
+        return None;
+    }
     // A node that does not answer may still write with the previous key.
     let has_silent_node = !unobserved(view.observed.nodes.iter()).is_empty();
     let rewrite_waits = has_silent_node || view.has_postponed(ClusterWork::Rewrite);

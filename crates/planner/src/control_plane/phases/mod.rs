@@ -164,7 +164,7 @@ fn refuse(view: &View) -> PhaseResult {
     if !all_hosts(observed).any(|(_, it)| has_keys(it)) {
         let unobserved = unobserved(observed.nodes.iter().chain(others(observed)));
         let refusal = if unobserved.is_empty() {
-            Refusal::KeysLost
+            unusable_bundle(observed).unwrap_or(Refusal::KeysLost)
         } else {
             Refusal::StateUnknown(unobserved)
         };
@@ -173,6 +173,11 @@ fn refuse(view: &View) -> PhaseResult {
     // One existing node must remain, so that clients that use the nodes' addresses can follow the change.
     let stays = |it: &super::observed::view::NodeView| it.facts.map_or(it.last.is_some(), has_keys);
     (!view.node_views.iter().any(stays)).then_some(Next::Refuse(Refusal::NothingInCommon))
+}
+
+/// Returns the refusal for a bundle in etcd from which the keys cannot be recovered.
+fn unusable_bundle(observed: &Observed) -> Option<Refusal> {
+    observed.in_cluster.unusable_bundle.clone().map(Refusal::UnusableBundle)
 }
 
 /// Returns the names of the unreachable hosts.

@@ -1,6 +1,7 @@
 //! The reasons why the planner refuses to continue, and the attribute that each of them refers to.
 
 mod title;
+pub(super) mod unusable_bundle;
 pub mod upgrade_advice;
 pub(super) mod warnings;
 
@@ -9,6 +10,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use self::unusable_bundle::UnusableBundle;
 use super::desired::cidr::Cidr;
 use super::desired::extra_args::{ArgumentError, Component};
 use super::desired::value_types::{Issuer, Word};
@@ -174,7 +176,7 @@ pub enum Refusal {
     Unreachable(Vec<Name>),
     /// Another control plane has written objects below this etcd prefix.
     #[error(
-        "etcd already holds objects below {0} that this control plane did not write: choose another `etcd_prefix`, import the control plane that owns them, or delete them with etcdctl"
+        "etcd already holds objects below {0}, and neither the hosts nor a recovery bundle in etcd have their keys. To recover the control plane of these objects, use its `name`, and set `recover_from` to a copy of its `recovery_bundle`. If it still has its hosts, import it. For a new control plane, choose another `etcd_prefix`"
     )]
     ForeignData(String),
     /// The kubeadm cluster is not ready to be taken over.
@@ -191,9 +193,12 @@ pub enum Refusal {
     UnmanagedEncryption { name: Name, found: UnmanagedEncryption },
     /// No host has the keys. New keys would not be trusted by clients, and could not decrypt the Secrets.
     #[error(
-        "no host holds the keys of this control plane any more. With its recovery bundle in `recover_from`, the next plan and apply recover them. Without a bundle, restore /etc/kubernetes-<name> on one host from a backup"
+        "no host holds the keys of this control plane any more. With `recovery_identity` of the provider set, the next plan and apply recover them from the recovery bundle in etcd. If etcd has no bundle, restore a snapshot that has one, or set `recover_from` to a copy of `recovery_bundle`. Without any bundle, restore /etc/kubernetes-<name> on one host from a backup"
     )]
     KeysLost,
+    /// No host has the keys, and the bundle in etcd cannot bring them back.
+    #[error("no host holds the keys of this control plane, and {0}")]
+    UnusableBundle(UnusableBundle),
     /// A recovery is refused while an unreachable host may still have the keys.
     #[error(
         "cannot inspect {}, which may still hold keys of this control plane: restore the connection, or add the unreachable nodes to `lost_hosts`", List(.0)
@@ -308,7 +313,10 @@ impl Refusal {
             },
             Self::ForeignData(_) => Subject::EtcdPrefix,
             Self::Cutover(_) => Subject::Attribute("migrate_from"),
-            Self::KeysLost | Self::WouldStopLast(_) | Self::Undecryptable(_) => Subject::Cluster,
+            Self::KeysLost
+            | Self::UnusableBundle(_)
+            | Self::WouldStopLast(_)
+            | Self::Undecryptable(_) => Subject::Cluster,
             Self::UnreachableAtDestroy(_) | Self::UnreachableAtRecovery(_) => Subject::LostHosts,
             Self::OlderKey { .. } => Subject::Attribute("rotations"),
             Self::SharedIssuer(_) => Subject::Attribute("additional_service_account_issuers"),

@@ -57,6 +57,7 @@ impl Refusal {
                 "The encryption configuration is unreadable"
             }
             Self::KeysLost => "The keys of the control plane are lost",
+            Self::UnusableBundle(_) => "The keys cannot be recovered from etcd",
             Self::UnreachableAtRecovery(_) => "An unreachable host blocks the recovery",
             Self::NothingInCommon => "All control plane nodes would be replaced at once",
             Self::WouldStopLast(_) => "The last API server would be stopped",

@@ -60,6 +60,8 @@ pub enum Step {
     StoreBundle { from: Option<Name>, hosts: Vec<Name> },
     /// Removes the recovery bundles, because no recipient is configured.
     ForgetBundle { hosts: Vec<Name> },
+    /// Stores the recovery bundle of the node `from` in etcd, or removes the bundle from etcd if `from` is `None`.
+    UpdateEtcdBundle { from: Option<Name> },
     /// Copies the latest keyring to nodes that have an older one.
     ShareKeyring { hosts: Vec<Name> },
     /// Advances the keyring by one rotation phase.
@@ -87,6 +89,7 @@ impl crate::Step for Step {
             | Self::Rewrite { .. }
             | Self::StoreBundle { .. }
             | Self::ForgetBundle { .. }
+            | Self::UpdateEtcdBundle { .. }
             | Self::ShareKeyring { .. }
             | Self::RotateKeys { .. }
             | Self::Record { .. }
@@ -126,6 +129,7 @@ impl crate::Step for Step {
             | Self::RotateKeys { hosts, .. }
             | Self::Record { hosts }
             | Self::Destroy { hosts, .. } => hosts.iter().map(Name::as_str).collect(),
+            Self::UpdateEtcdBundle { .. } => Vec::new(),
             Self::BindAdmins { on: host }
             | Self::Restart { host, .. }
             | Self::Reconfigure { host, .. }
@@ -247,6 +251,12 @@ impl fmt::Display for Step {
                     "remove the recovery bundle from {}: `recovery_recipients` is empty",
                     List(hosts)
                 )
+            }
+            Self::UpdateEtcdBundle { from: Some(_) } => {
+                f.write_str("store the recovery bundle in etcd")
+            }
+            Self::UpdateEtcdBundle { from: None } => {
+                f.write_str("remove the recovery bundle from etcd: `recovery_recipients` is empty")
             }
             Self::ShareKeyring { hosts } => {
                 write!(f, "copy the latest encryption and service account keys to {}", List(hosts))

@@ -91,12 +91,8 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         Step::Rewrite { hosts } => {
             on(observed, hosts, |it| put(desired, it, Component::ALL, desired.version));
         }
-        Step::StoreBundle { from, hosts } => {
-            let from = from.as_ref().and_then(|it| observed.nodes.get(it)?.seen());
-            let fresh = StoredBundle::Current(String::new());
-            let bundle = from.map_or(fresh, |it| it.bundle.clone());
-            on(observed, hosts, |it| it.bundle.clone_from(&bundle));
-        }
+        Step::StoreBundle { from, hosts } => store_bundle(observed, from.as_ref(), hosts),
+        Step::UpdateEtcdBundle { .. } => observed.in_cluster.is_bundle_outdated = false,
         Step::ForgetBundle { hosts } => {
             on(observed, hosts, |it| it.bundle = StoredBundle::Absent);
         }
@@ -127,6 +123,14 @@ fn former(observed: &mut Observed, hosts: &[Name]) {
             clean(facts);
         }
     }
+}
+
+fn store_bundle(observed: &mut Observed, from: Option<&Name>, hosts: &[Name]) {
+    observed.in_cluster.is_bundle_outdated |= from.is_none();
+    let from = from.and_then(|it| observed.nodes.get(it)?.seen());
+    let fresh = StoredBundle::Current(String::new());
+    let bundle = from.map_or(fresh, |it| it.bundle.clone());
+    on(observed, hosts, |it| it.bundle.clone_from(&bundle));
 }
 
 fn clean(facts: &mut Facts) {

@@ -88,7 +88,7 @@ pub enum Refusal {
     },
     /// A snapshot without a manifest has Secrets whose keys no control plane of the cluster has.
     #[error(
-        "the snapshot has encrypted Secrets ({}), and no control plane that uses this cluster has their key: decrypt the Secrets in the original cluster and take a new snapshot. If `recover_from` of `ha_control_plane` brings the key, or the Secrets may stay unreadable, set `restore.allow_unreadable_secrets = true`",
+        "the snapshot has encrypted Secrets ({}), and no control plane that uses this cluster has their key. If its control plane had `recovery_recipients`, set `recovery_identity` of the provider to the private key of one of them. Otherwise decrypt the Secrets in the original cluster and take a new snapshot. If `recover_from` of `ha_control_plane` brings the key, or the Secrets may stay unreadable, set `restore.allow_unreadable_secrets = true`",
         .0.join(", ")
     )]
     UnreadableSecrets(Vec<String>),

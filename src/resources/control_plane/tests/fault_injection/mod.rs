@@ -4,6 +4,7 @@
 mod addresses;
 mod ca_rotation;
 mod earlier_states;
+mod etcd_bundle;
 mod forecasts;
 mod foreign;
 mod instances;
@@ -216,6 +217,14 @@ scenarios! {
             let other = "age1d38cm6gvu37dqpfgahsq82m5fzprrffrdprjlyt50nwr0dl6yyfsj6pcfg";
             let last = spec("a1 b2 c3", &json!({"recovery_recipients": [RECIPIENT, other]}));
             scenario(&[with_bundle(&Json::Null)], last)
+        };
+        recovers_from_etcd = {
+            let event = |it: &Machines| {
+                it.host(HOSTS[0]).crash("kube-apiserver-prod.service");
+                it.host(HOSTS[0]).wipe("/etc/kubernetes-prod");
+            };
+            let spec = spec("a1", &json!({"recovery_recipients": [RECIPIENT]}));
+            Scenario { event, ..scenario(std::slice::from_ref(&spec), spec.clone()) }
         };
         adds_node_with_bundle = {
             let more = json!({"recovery_recipients": [RECIPIENT]});

@@ -133,6 +133,7 @@ fn unpack(
         secrets: secrets
             .map(|it| SecretEncryption { provider: it.provider, key: it.key, count: it.count })
             .collect(),
+        recovery_bundle: survey.recovery_bundle.unwrap_or_default(),
         ..UnpackSnapshotReply::default()
     })
 }

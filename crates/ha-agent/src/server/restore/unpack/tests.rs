@@ -365,6 +365,16 @@ fn checks_space_before_writing() {
 }
 
 #[test]
+fn reports_current_recovery_bundle() {
+    let key = formats::recovery::etcd_key("/registry", "prod");
+    for (last, expected) in [(Some("new"), "new"), (None, "")] {
+        let keys = history(&[(key.as_str(), Some("old")), (key.as_str(), last)]);
+        let reply = foreign(&with_digest(database(vec![keys, ("meta", vec![])])), false).unwrap();
+        assert_eq!(reply.recovery_bundle, expected);
+    }
+}
+
+#[test]
 fn reports_secrets_and_refuses_lasting_settings() {
     let with = |name: &str, key: &[u8], value: &[u8]| {
         let keys = history(&[("/registry/secrets/a/b", Some("k8s:enc:aescbc:v1:one:data"))]);

@@ -209,6 +209,9 @@ const FLEET: &Words<Observed> = &[
         it.in_cluster.undecryptable = UndecryptableSecret::named_in(error);
     }),
     ("expired certificates replaced", |it| it.in_cluster.had_invalid_certificates = true),
+    ("etcd bundle outdated", |it| it.in_cluster.is_bundle_outdated = true),
+    ("etcd bundle postponed", |it| it.in_cluster.postponed.extend([ClusterWork::EtcdBundle])),
+    ("etcd bundle unopened", |it| it.in_cluster.unusable_bundle = Some(UnusableBundle::NoIdentity)),
     ("keys from a recovery bundle", |it| it.recovery = Some(KeysId("k".to_owned()))),
     ("unknown leaders", |it| {
         it.leaders = Some(Leaders { controller_manager: Leader::Other, scheduler: Leader::Other });

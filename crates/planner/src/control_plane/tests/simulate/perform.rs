@@ -45,7 +45,7 @@ impl World {
                 }
             }
             Step::ShareKeyring { .. } | Step::RotateKeys { .. } => unreachable!("no spec rotates"),
-            Step::FollowRestore { .. } => unreachable!("etcd is never restored"),
+            Step::FollowRestore { .. } | Step::UpdateEtcdBundle { .. } => unreachable!("no etcd"),
             Step::UpdateProxy { .. } => unreachable!("every spec has the direct route"),
             Step::Recover { .. }
             | Step::RecordMinor { .. }
