@@ -174,15 +174,18 @@ fn drift_of_files(terraform: &Terraform) -> Vec<String> {
 /// The drift of hosts from before the etcd proxy.
 const LACKS_NAME: &str = "a: server certificate does not cover etcd-member";
 const LACKS_PROXY: &str = "a: kube-etcd-proxy-prod.service is missing or outdated";
+/// The drift of hosts from before the defragmentation service was the default.
+const LACKS_DEFRAGMENTATION: &str = "a: defragment-etcd-store.service is missing or outdated";
 
 /// Asserts that the only drift is that `units` must be rewritten, and `more`. Then stops a service to prove that the refresh reads the
 /// host.
-async fn plans_only_units(kind: &str, units: &[&str], more: Option<&str>) {
+async fn plans_only_units(kind: &str, units: &[&str], more: &[&str]) {
     let hosts = Captured::new();
     let (mut terraform, config) = terraform(kind);
     terraform.has_empty_plan(&hosts, Some(&config)).await;
     let rewritten = |it: &&str| format!("a: {it} was written by an earlier provider version");
-    let mut expected: Vec<_> = units.iter().map(rewritten).chain(more.map(str::to_owned)).collect();
+    let mut expected: Vec<_> =
+        units.iter().map(rewritten).chain(more.iter().map(ToString::to_string)).collect();
     assert_eq!(drift_of_files(&terraform), expected, "{kind}");
     hosts.host("a").crash(units[0]);
     terraform.has_empty_plan(&hosts, Some(&config)).await;
@@ -192,7 +195,12 @@ async fn plans_only_units(kind: &str, units: &[&str], more: Option<&str>) {
 
 #[tokio::test(start_paused = true)]
 async fn plans_only_unit_of_etcd() {
-    plans_only_units("ha_etcd_cluster", &["etcd-store.service"], Some(LACKS_NAME)).await;
+    plans_only_units(
+        "ha_etcd_cluster",
+        &["etcd-store.service"],
+        &[LACKS_DEFRAGMENTATION, LACKS_NAME],
+    )
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -202,7 +210,7 @@ async fn plans_only_units_of_control_plane() {
         "kube-controller-manager-prod.service",
         "kube-scheduler-prod.service",
     ];
-    plans_only_units("ha_control_plane", &units, Some(LACKS_PROXY)).await;
+    plans_only_units("ha_control_plane", &units, &[LACKS_PROXY]).await;
 }
 
 /// The captured host has no monitor, and its process does not exist.

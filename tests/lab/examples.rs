@@ -64,7 +64,7 @@ pub(crate) fn leaves_what_is_documented(lab: &Lab, host: usize, before: &BTreeSe
     let records = "/var/lib/ha-agent/records/";
     assert!(!left.iter().any(|it| it.starts_with(records)), "h{host} has records: {left:?}");
     // The patterns exclude the distribution's own HAProxy and keepalived units.
-    let running = "pgrep -l '^(etcd|kube-|ha-agent)'; systemctl list-units --plain --no-legend 'haproxy-*' 'keepalived-*' 'etcd-*' 'renew-*' || true";
+    let running = "pgrep -l '^(etcd|kube-|ha-agent)'; systemctl list-units --plain --no-legend 'haproxy-*' 'keepalived-*' 'etcd-*' 'renew-*' 'defragment-*' || true";
     // The agent of the last run may still be exiting.
     until("nothing runs", || lab.ssh(host, running).is_empty().then_some(()));
 }

@@ -49,7 +49,7 @@ pub(super) enum Subcommand {
     Backup(BackupDaemon),
     /// Renew certificates, optionally below the root directory of a local host.
     Renew(Box<formats::renewal::Settings>, Option<PathBuf>),
-    /// Defragment the etcd member on a schedule, optionally below the root directory of a local host.
+    /// Defragment the etcd member when it is due, optionally below the root directory of a local host.
     Defragment(Box<formats::defragmentation::Settings>, Option<PathBuf>),
     EtcdProxy(EtcdProxy),
     ApiProxy(ApiProxy),

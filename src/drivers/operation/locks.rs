@@ -16,7 +16,7 @@ pub(super) struct Locks<'a> {
     cluster: &'a Cluster,
     /// The run, with the cluster's lock.
     pub(super) run: Run,
-    /// The hosts that the operation may change. Their lock also keeps a scheduled defragmentation away.
+    /// The hosts that the operation may change. Their lock also keeps the defragmentation service away.
     pub(super) fleet: Fleet,
     /// The hosts whose kubelets or backups the operation may stop.
     whole_hosts: BTreeSet<String>,
@@ -68,7 +68,7 @@ impl<'a> Locks<'a> {
                         release_all(locks).await;
                         Busy {
                             holder: format!(
-                                "a maintenance or a scheduled defragmentation to end on {}",
+                                "a maintenance or a defragmentation to end on {}",
                                 error.host()
                             ),
                         }

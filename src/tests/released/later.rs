@@ -263,8 +263,8 @@ async fn finds_only_corrections_in_host_files(release: Release) {
     ]
     .map(|unit| format!("a: {unit}.service was written by an earlier provider version"));
     let of_etcd: &[&str] = match release {
-        SECOND | THIRD => &[&etcd, super::LACKS_NAME],
-        _ => &[&etcd],
+        SECOND | THIRD => &[&etcd, super::LACKS_DEFRAGMENTATION, super::LACKS_NAME],
+        _ => &[&etcd, super::LACKS_DEFRAGMENTATION],
     };
     let of_control_plane: &[&str] =
         &[&api_server, &controller_manager, &scheduler, super::LACKS_PROXY];

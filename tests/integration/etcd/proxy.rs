@@ -150,10 +150,11 @@ mod ci {
     #[test]
     fn follows_members_across_restart_and_serves_during_alarm() {
         let Some(on) = Local::new(Engine::Terraform) else { return };
-        on.spec(&["a"], "quota_backend_bytes = 16777216");
+        let settings = "quota_backend_bytes = 16777216\n  defragmentation = { automatic = false }";
+        on.spec(&["a"], settings);
         on.apply();
         let proxy = Proxy::configure(&on, &["a"]);
-        on.spec(&THREE, "quota_backend_bytes = 16777216");
+        on.spec(&THREE, settings);
         on.apply();
         proxy.until("the new members pass", |it| it.passing().len() == 3);
         let stored = || fs::read_to_string(on.path("proxy/members.json")).ok();

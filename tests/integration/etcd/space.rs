@@ -1,4 +1,4 @@
-//! Tests of recovery from an exhausted storage quota.
+//! Tests of recovery from an exhausted storage quota by an apply or a command.
 
 use std::fs;
 
@@ -15,11 +15,12 @@ for_each_engine! {
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 
-/// Returns the cluster's arguments for this quota, in MiB.
+/// Returns the cluster's arguments for this quota, in MiB. The hosts leave the alarm alone.
 fn quota(size: u64) -> String {
     let bytes = size << 20;
     format!(
-        "quota_backend_bytes = {bytes}\n  deletion_protection = false\n  on_destroy = \"purge\""
+        "quota_backend_bytes = {bytes}\n  defragmentation = {{ automatic = false }}\n  \
+         deletion_protection = false\n  on_destroy = \"purge\""
     )
 }
 

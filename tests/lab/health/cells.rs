@@ -21,7 +21,7 @@ struct Service {
 
 const NO_BACKEND: &str = "ip daddr != $vip tcp dport 6443";
 
-const SERVICES: [Service; 15] = [
+const SERVICES: [Service; 16] = [
     Service {
         host: "c",
         unit: "etcd-prod",
@@ -85,6 +85,8 @@ const SERVICES: [Service; 15] = [
     },
     // The renewal on a member of etcd talks to its own member only, and has no connection to lose.
     Service { host: "c", unit: "renew-certificates-etcd-prod", cut: None },
+    // The same holds for the defragmentation, while there is nothing to free.
+    Service { host: "c", unit: "defragment-etcd-prod", cut: None },
     Service {
         host: "d",
         unit: "renew-certificates-kubernetes-prod",

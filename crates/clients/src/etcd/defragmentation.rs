@@ -1,4 +1,4 @@
-//! The etcd keys by which hosts take turns at scheduled defragmentation. Each key has a lease, so none outlives its host for long.
+//! The etcd keys by which hosts take turns at defragmentation. Each key has a lease, so none outlives its host for long.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const LOCK: &str = "lock";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseId(i64);
 
-/// The progress of scheduled defragmentation in a cluster.
+/// The progress of defragmentation in a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Turns {
     /// The lease with which a host holds the lock.

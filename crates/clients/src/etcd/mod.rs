@@ -287,6 +287,19 @@ impl Api {
         ask("clear an alarm", cleared).await.map(drop)
     }
 
+    /// Clears the NOSPACE alarm of every member that has raised it, and no other alarm.
+    ///
+    /// # Errors
+    /// A call fails or times out.
+    #[boxed]
+    pub async fn accept_writes(&self) -> Result<(), CallError> {
+        let alarms = self.alarms().await?.into_iter();
+        for full in alarms.filter(|it| it.alarm() == AlarmType::Nospace) {
+            self.disarm(full.member_id, AlarmType::Nospace).await?;
+        }
+        Ok(())
+    }
+
     /// Compacts the key history up to `revision`. Returns once this member has finished the compaction, even if another request began it.
     ///
     /// # Errors

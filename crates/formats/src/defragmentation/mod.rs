@@ -1,12 +1,22 @@
 //! Settings and rules of defragmentation (ADR 0027). Paths are as the host sees them, without the root directory of a local host.
 
+mod activity;
 mod decision;
+mod facts;
+mod recovery;
 
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::decision::{Decision, Facts, Member, Obstacle, Skip, Status, WINDOW, decide};
+pub use self::activity::{Activity, activity_path};
+pub use self::decision::{Decision, Occasion, Skip, WINDOW, decide};
+pub use self::facts::{Alarm, Facts, Member, Obstacle, Status};
+pub use self::recovery::{Hindrance, Recovery, recover};
+
+/// The number of times that a member is asked to compact. The first request waits for the compaction. Each request also commits a
+/// transaction, and bbolt counts a page as free only some commits after its release.
+pub const COMPACTION_ROUNDS: usize = 3;
 
 /// Disk space to leave for etcd's next WAL file (`SegmentSizeBytes` in `server/storage/wal/wal.go`).
 const WAL_FILE: u64 = 64 << 20;
@@ -14,12 +24,15 @@ const WAL_FILE: u64 = 64 << 20;
 /// The user's choice of when members are defragmented.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
-    /// Cron expression.
-    pub schedule: String,
+    /// Cron expression, or `None` if there is no schedule.
+    pub schedule: Option<String>,
     /// IANA name of the schedule's time zone.
     pub time_zone: String,
-    /// Minimum share of free pages in a database file.
+    /// Minimum share of free pages in a database file, for a scheduled defragmentation.
     pub min_free_percent: u8,
+    /// True if the hosts also free space when a database nears or reaches its quota.
+    #[serde(default)]
+    pub automatic: bool,
 }
 
 /// Settings of the defragmentation service, passed as one JSON argument in its unit.
@@ -35,6 +48,28 @@ pub struct Settings {
     pub credentials: [String; 3],
     /// Data directory of this host's member.
     pub data_dir: String,
+    /// Quota of each member's database in bytes. Only an automatic policy needs it.
+    #[serde(default)]
+    pub quota: u64,
+    /// Name of the cluster, for the [`activity_path`]. Only an automatic policy needs it.
+    #[serde(default)]
+    pub cluster: String,
+}
+
+/// Returns the quota of which a database of this size uses 80 %, the share at which the health check begins to warn.
+pub fn with_headroom(size: u64) -> u64 {
+    size.saturating_add(size / 4)
+}
+
+/// Returns true if a database file of this size leaves room in the quota, so that the next writes raise no alarm.
+pub fn fits_quota(size: u64, quota: u64) -> bool {
+    with_headroom(size) <= quota
+}
+
+/// Returns the largest size of a database file after its defragmentation. etcd fills the pages of the copy to 90 %, so the copy can be
+/// larger than the live data.
+fn copy_size(in_use: u64) -> u64 {
+    in_use.saturating_add(in_use / 8)
 }
 
 /// A lack of disk space for the copy that a defragmentation writes next to the database file.
@@ -49,8 +84,7 @@ pub struct Shortage {
 impl Shortage {
     /// Returns the shortage if `free` bytes are too few to defragment a database with `in_use` bytes of live data.
     pub fn find(in_use: u64, free: u64) -> Option<Self> {
-        // etcd fills the pages of the copy to 90 %, so the copy can be larger than the live data.
-        let needed = in_use.saturating_add(in_use / 8).saturating_add(WAL_FILE);
+        let needed = copy_size(in_use).saturating_add(WAL_FILE);
         (free < needed).then_some(Self { needed, free })
     }
 
@@ -70,6 +104,13 @@ impl std::fmt::Display for Shortage {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn opens_settings_that_have_only_a_schedule() {
+        let text = r#"{"policy":{"schedule":"@daily","time_zone":"UTC","min_free_percent":40},"locks":["x"],"endpoint":"10.0.0.1:2379","credentials":["/a","/b","/c"],"data_dir":"/d"}"#;
+        let policy = serde_json::from_str::<Settings>(text).unwrap().policy;
+        assert_eq!((policy.schedule.as_deref(), policy.automatic), (Some("@daily"), false));
+    }
 
     #[test]
     fn requires_room_for_copy_and_log() {

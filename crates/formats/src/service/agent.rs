@@ -59,7 +59,7 @@ impl AgentService {
         capabilities: Some(&["CAP_DAC_READ_SEARCH"]),
     };
 
-    /// The scheduled defragmentation of an etcd member.
+    /// The defragmentation of an etcd member, and its recovery from a full quota.
     pub const DEFRAGMENTATION: Self = Self {
         watchdog: DISK_PATIENCE,
         subcommand: "defragment",

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use clients::etcd::AlarmType;
-use formats::defragmentation::Shortage;
+use formats::defragmentation::{Shortage, fits_quota};
 use host::messages::FactsRequest;
 use host::{Host, HostError};
-use planner::etcd::{ClusterName, MemberId, with_headroom};
+use planner::etcd::{ClusterName, MemberId};
 use planner::pki::rotation::issuers;
 use tokio::time::timeout;
 
@@ -89,7 +89,7 @@ impl Member {
 
     /// Returns true if the database of this member leaves room in its quota, so that the next writes raise no alarm.
     pub(crate) fn fits_quota(&self) -> bool {
-        self.quota.is_some_and(|quota| with_headroom(self.answer.status.db_size) <= quota)
+        self.quota.is_some_and(|quota| fits_quota(self.answer.status.db_size, quota))
     }
 
     /// Clears the alarm NOSPACE of all members.

@@ -1,9 +1,9 @@
-//! The steps that free space in the members' databases, and the service that defragments them on a schedule.
+//! The steps that free space in the members' databases, and the service that defragments them between applies.
 
 use std::collections::BTreeSet;
 
-use clients::etcd::{AlarmType, Api, CallError};
-use formats::defragmentation::Settings;
+use clients::etcd::Api;
+use formats::defragmentation::{COMPACTION_ROUNDS, Settings};
 use formats::service::AgentService;
 use futures_util::future::join_all;
 use host::messages::FactsReply;
@@ -17,15 +17,11 @@ use crate::drivers::etcd_client::SERVER;
 use crate::drivers::ownership::{MAINTENANCE, record_name};
 use crate::engine::{FleetKey, most_severe};
 
-/// The number of times that each member is asked to compact. The first request waits for the compaction. Each request also commits a
-/// transaction, and bbolt counts a page as free only some commits after its release.
-const COMPACTION_ROUNDS: usize = 3;
-
 fn name(cluster: &ClusterName) -> String {
     format!("defragment-etcd-{cluster}")
 }
 
-/// Returns the unit that defragments the member of a host on a schedule.
+/// Returns the unit that defragments the member of a host.
 pub(crate) fn unit(cluster: &ClusterName) -> String {
     format!("{}.service", name(cluster))
 }
@@ -55,11 +51,13 @@ impl RunConfig {
             endpoint: (layout.placement.address, desired.ports.client).into(),
             credentials: [layout.certificate("ca"), layout.certificate(SERVER), layout.key(SERVER)],
             data_dir: layout.data_dir().to_owned(),
+            quota: desired.quota,
+            cluster: desired.name.to_string(),
         });
         InlineService {
             kind: &AgentService::DEFRAGMENTATION,
             name: name(&desired.name),
-            description: format!("Scheduled defragmentation of etcd-{}", desired.name),
+            description: format!("Defragmentation of etcd-{}", desired.name),
             binaries: &layout.binaries,
             root: &layout.root,
             settings,
@@ -142,12 +140,5 @@ impl EtcdCluster<'_> {
 
 /// Clears all NOSPACE alarms through the member on `host`.
 pub(crate) async fn accept_writes(api: &Api, host: HostName) -> Result<(), HostError> {
-    let disarmed = async {
-        let alarms = api.alarms().await?.into_iter();
-        for full in alarms.filter(|it| it.alarm() == AlarmType::Nospace) {
-            api.disarm(full.member_id, AlarmType::Nospace).await?;
-        }
-        Ok::<_, CallError>(())
-    };
-    disarmed.await.map_err(request_error(host, "clear etcd's NOSPACE alarm"))
+    api.accept_writes().await.map_err(request_error(host, "clear etcd's NOSPACE alarm"))
 }

@@ -70,16 +70,16 @@ model! {
         heartbeat_interval: Value<Duration> = optional().default("100ms").same_when(same_duration).restarts("etcd"),
         /// Time without a heartbeat after which members elect a new leader: at least five times `heartbeat_interval`, and at most `50s`.
         election_timeout: Value<Duration> = optional().default("1s").same_when(same_duration).restarts("etcd"),
-        /// Maximum size of the database in bytes, up to 8 GiB. When the quota is exhausted, etcd refuses writes until an apply frees
-        /// space.
+        /// Maximum size of the database in bytes, up to 8 GiB. When the quota is exhausted, etcd refuses writes until the hosts or an
+        /// apply have freed space: see `defragmentation`.
         quota_backend_bytes: Value<u64> = optional().default(2_147_483_648_i64).restarts("etcd").check(usable_quota()),
         /// How long etcd keeps the history of keys before compacting it. `0s` leaves compaction to clients, such as Kubernetes API
         /// servers.
         auto_compaction_retention: Value<Duration> = optional().default("0s").same_when(same_duration).restarts("etcd"),
-        /// Scheduled defragmentation, which returns the free pages of each member's database file to the file system. A service on each
+        /// Defragmentation, which returns the free pages of each member's database file to the file system. A service on each
         /// host runs it, whether or not Terraform is running: one member at a time, the leader last, only while all members are healthy,
         /// and only if the disk has room for a copy of the live data. A member answers no requests while it is defragmented. Default:
-        /// members are defragmented only by an apply that repairs an exhausted quota.
+        /// the hosts free space when a database nears or reaches its quota, and have no schedule.
         defragmentation: Value<DefragmentationModel> = optional().changes_online(),
         /// Additional arguments for etcd, each in the form `--flag=value`. Flags that the provider sets itself are refused.
         extra_args: Value<Vec<String>> = optional().default(Datum::List(Vec::new())).restarts("etcd"),

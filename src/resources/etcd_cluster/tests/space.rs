@@ -27,12 +27,16 @@ async fn defragments_unless_quota_is_raised_enough() {
 #[tokio::test]
 async fn changes_schedule_without_restart() {
     let with = |schedule: &str| json!({"defragmentation": {"schedule": schedule}});
-    let set_up = ["set up scheduled defragmentation on a, b, c"];
-    let rows: [(Json, Json, &[&str]); 4] = [
+    let off = || json!({"defragmentation": {"automatic": false}});
+    let set_up = ["set up the defragmentation service on a, b, c"];
+    let rows: [(Json, Json, &[&str]); 7] = [
         (json!({}), with("@daily"), &set_up),
         (with("@daily"), with("@weekly"), &set_up),
         (with("@daily"), with("@daily"), &[]),
-        (with("@daily"), json!({}), &["remove scheduled defragmentation on a, b, c"]),
+        (with("@daily"), json!({}), &set_up),
+        (json!({}), json!({"defragmentation": {"automatic": true}}), &[]),
+        (json!({}), off(), &["remove the defragmentation service on a, b, c"]),
+        (off(), json!({}), &set_up),
     ];
     for (prior, edit, steps) in rows {
         let found = reported(Some(&prior), &edit, PrivateState::default()).await;

@@ -5,9 +5,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use clients::etcd::{self, Api, CallError, Credentials, LeaseId, StatusResponse};
+use clients::etcd::{self, AlarmType, Api, CallError, Credentials, LeaseId, StatusResponse};
 use formats::backup::UnixSeconds;
-use formats::defragmentation::{Facts, Member, Settings, Status};
+use formats::defragmentation::{Alarm, Facts, Member, Settings, Status};
 use futures_util::future::join_all;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use crate::error::AgentError;
 use crate::host::facts::disk;
 use crate::host::files::path_handle::Root;
-use crate::host::pem::credentials;
+use crate::host::pem;
 
 /// Timeout of a connection attempt, and of the health check of one member.
 const LIMIT: Duration = Duration::from_secs(3);
@@ -33,6 +33,23 @@ pub(super) fn failed(error: CallError) -> AgentError {
     AgentError::failed("complete a request to etcd")(io::Error::other(error))
 }
 
+/// Returns the status of this host's member. The request involves no other member, and adds nothing to etcd's log.
+pub(super) async fn own_status(
+    root: &Root,
+    settings: &Settings,
+) -> Result<StatusResponse, AgentError> {
+    let own = open(settings.endpoint, &credentials(root, settings)?).await?;
+    own.status().await.map_err(failed)
+}
+
+fn credentials(root: &Root, settings: &Settings) -> Result<Credentials, AgentError> {
+    pem::credentials(root, settings.credentials.each_ref().map(String::as_bytes))
+}
+
+fn alarm(kind: AlarmType) -> Alarm {
+    if kind == AlarmType::Nospace { Alarm::NoSpace } else { Alarm::Corrupt }
+}
+
 /// Observes the cluster during `slot`. `lease` is the lease with which this host holds the lock in etcd. The fields `is_host_locked`
 /// and `waited` of the facts are left for the caller to set.
 pub(super) async fn observe(
@@ -41,14 +58,14 @@ pub(super) async fn observe(
     slot: UnixSeconds,
     lease: Option<LeaseId>,
 ) -> Result<Cluster, AgentError> {
-    let credentials = credentials(root, settings.credentials.each_ref().map(String::as_bytes))?;
+    let credentials = credentials(root, settings)?;
     let own = open(settings.endpoint, &credentials).await?;
     let list = own.members().await.map_err(failed)?;
     let port = settings.endpoint.port();
     let probes = list.members.iter().map(|it| timeout(LIMIT, probe(it, port, &credentials)));
     let answers: Vec<_> = join_all(probes).await.into_iter().map(|it| it.ok().flatten()).collect();
     let status = own.status().await.map_err(failed)?;
-    let has_alarm = !own.alarms().await.map_err(failed)?.is_empty();
+    let alarms = own.alarms().await.map_err(failed)?;
     let turns = own.turns().await.map_err(failed)?;
     let disk = disk::observe(root, settings.data_dir.as_bytes());
     if !disk.error.is_empty() {
@@ -64,7 +81,7 @@ pub(super) async fn observe(
         own: status.header.map(|it| it.member_id).unwrap_or_default(),
         leader: status.leader,
         members: members.collect(),
-        has_alarm,
+        alarm: alarms.iter().map(|it| alarm(it.alarm())).max(),
         // A host whose lease has expired has lost its turn, even if no other host has taken the lock.
         is_turn_taken: turns.holder != lease,
         is_host_locked: false,
@@ -92,6 +109,7 @@ pub(super) fn status(reported: &StatusResponse) -> Status {
         size: u64::try_from(reported.db_size).unwrap_or_default(),
         in_use: u64::try_from(reported.db_size_in_use).unwrap_or_default(),
         backlog: reported.raft_index.saturating_sub(reported.raft_applied_index),
+        revision: reported.header.map_or(0, |it| it.revision.unsigned_abs()),
     }
 }
 

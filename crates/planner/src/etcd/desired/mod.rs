@@ -68,7 +68,7 @@ pub struct Spec {
     pub quota: u64,
     /// The retention period for automatic compaction. `None` leaves compaction to clients.
     pub auto_compaction: Option<Duration>,
-    /// The schedule of defragmentation between applies, if any.
+    /// The rules for defragmentation between applies, or `None` if the hosts need no service for it.
     pub defragmentation: Option<formats::defragmentation::Policy>,
     /// The address on which the metrics port listens in addition to loopback.
     pub metrics: Metrics,

@@ -152,7 +152,7 @@ pub struct Facts {
     pub data_free_space: Option<u64>,
     /// The paths of the copies of the database (`db.tmp.*`) that defragmentations have begun.
     pub database_copies: Vec<String>,
-    /// True if the service for scheduled defragmentation must be installed, updated, started or removed.
+    /// True if the defragmentation service must be installed, updated, started or removed.
     pub is_schedule_outdated: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The last phase, which clients do not notice: renewal of expiring certificates, the schedule of defragmentation, and update of the
+//! The last phase, which clients do not notice: renewal of expiring certificates, the defragmentation service, and update of the
 //! host records.
 
 use super::PhaseResult;
@@ -8,7 +8,7 @@ use crate::etcd::observed::view::View;
 use crate::etcd::observed::{Certificates, Owner};
 use crate::etcd::steps::Step;
 
-/// Renews certificates, then updates the schedule and the records. etcd rereads certificates for each connection, so all hosts are
+/// Renews certificates, then updates that service and the records. etcd rereads certificates for each connection, so all hosts are
 /// renewed at once.
 pub(crate) fn next(view: &View) -> PhaseResult {
     let hosts: Vec<_> =

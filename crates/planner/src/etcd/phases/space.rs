@@ -1,9 +1,9 @@
 //! Recovery from an exhausted quota. The cluster rejects all writes until its NOSPACE alarm is cleared.
 //!
 //! The steps follow etcd's maintenance guide: compact, defragment each member, clear the alarm. Members whose files already fit
-//! into the quota are not defragmented.
+//! into the quota are not defragmented. The hosts take the same steps by themselves in the usual case (ADR 0027).
 
-use formats::defragmentation::Shortage;
+use formats::defragmentation::{Shortage, fits_quota, with_headroom};
 
 use super::{PhaseResult, rolling_update};
 use crate::Next;
@@ -43,7 +43,7 @@ pub(crate) fn next(view: &View) -> PhaseResult {
         return Some(decision);
     }
     let quota = view.desired.quota;
-    let fits = |it: &Member| it.status.is_some_and(|status| with_headroom(status.db_size) <= quota);
+    let fits = |it: &Member| it.status.is_some_and(|status| fits_quota(status.db_size, quota));
     let is_waiting = |it: &&Member| !fits(it) && !done.defragmented.contains(&it.id);
     let waiting: Vec<_> = cluster.members.iter().filter(is_waiting).collect();
     if let Some(member) = waiting.iter().min_by_key(|it| it.is_leader()) {
@@ -82,11 +82,6 @@ pub(crate) fn refuse_quota(view: &View) -> PhaseResult {
             quota,
         }))
     })
-}
-
-/// Returns the quota of which a database of this size uses 80 %, the share at which the health check begins to warn.
-pub fn with_headroom(size: u64) -> u64 {
-    size.saturating_add(size / 4)
 }
 
 /// Returns a refusal if the member's disk is known to lack room for its defragmentation. The history must be compacted.

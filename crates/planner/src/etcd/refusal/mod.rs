@@ -6,7 +6,7 @@ pub(super) mod warnings;
 
 use std::net::IpAddr;
 
-use formats::defragmentation::Shortage;
+use formats::defragmentation::{Shortage, with_headroom};
 use formats::size::Size;
 
 use self::subject::Subject;
@@ -321,7 +321,7 @@ pub enum Refusal {
     /// A member that starts with the new quota would raise the alarm NOSPACE, at once or soon.
     #[error(
         "the database of {name} has {}, so with a quota of {} the whole cluster would refuse writes, at once or soon. Set `quota_backend_bytes` to at least {}, or shrink the database first with `terraform-provider-ha defragment`",
-        Size(*.size), Size(*.quota), super::phases::space::with_headroom(*.size)
+        Size(*.size), Size(*.quota), with_headroom(*.size)
     )]
     QuotaTooSmall {
         /// The member.

@@ -77,7 +77,7 @@ pub enum Step {
     Defragment { label: String, member: MemberId, host: Option<Name> },
     /// Clear the alarm that makes the cluster refuse writes.
     AcceptWrites,
-    /// Install or update the service for scheduled defragmentation, or remove it if `is_enabled` is false.
+    /// Install or update the defragmentation service, or remove it if `is_enabled` is false.
     Schedule { hosts: Vec<Name>, is_enabled: bool },
     /// Store the applied spec in the hosts' records.
     Record { hosts: Vec<Name> },
@@ -297,7 +297,7 @@ impl fmt::Display for Step {
             }
             Self::Schedule { hosts, is_enabled } => {
                 let verb = if *is_enabled { "set up" } else { "remove" };
-                write!(f, "{verb} scheduled defragmentation on {}", List(hosts))
+                write!(f, "{verb} the defragmentation service on {}", List(hosts))
             }
             Self::Compact { .. } => f.write_str("compact the history of all keys"),
             Self::Defragment { label, .. } => {

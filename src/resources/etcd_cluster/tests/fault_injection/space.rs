@@ -1,4 +1,4 @@
-//! The repair of an exhausted quota, and the service for scheduled defragmentation.
+//! The repair of an exhausted quota, and the defragmentation service.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ async fn reports_failed_defragmentation_once() {
 async fn manages_service_without_restarting_etcd() {
     let (machines, mut terraform) = created().await;
     let unit_file = |at: usize| machines.host(HOSTS[at]).file(UNIT_FILE).map(String::from_utf8);
-    assert_eq!(unit_file(0), None);
+    assert!(unit_file(0).unwrap().unwrap().contains("automatic"));
     let changes_of_etcd = || count(&machines, " etcd-prod.service");
     let before = changes_of_etcd();
     assert_ne!(before, 0);
@@ -63,8 +63,14 @@ async fn manages_service_without_restarting_etcd() {
         terraform.apply(&machines, Some(&config)).await.unwrap();
         assert!(HOSTS[..3].iter().all(|it| machines.host(it).runs(UNIT)));
     }
-    terraform.apply(&machines, Some(&plain())).await.unwrap();
+    let off = spec("a1 b2 c3", json!({"defragmentation": {"automatic": false}}));
+    terraform.apply(&machines, Some(&off)).await.unwrap();
     assert_eq!([0, 1, 2].map(unit_file), [None, None, None]);
+
+    // Hosts without the service are also what earlier provider versions have left.
+    terraform.apply(&machines, Some(&plain())).await.unwrap();
+    assert!(HOSTS[..3].iter().all(|it| machines.host(it).runs(UNIT)));
+    assert!(terraform.has_empty_plan(&machines, Some(&plain())).await);
     assert_eq!(changes_of_etcd(), before);
 }
 
