@@ -335,9 +335,10 @@ variable "etcd_auto_compaction_retention" {
 }
 
 variable "etcd_defragmentation" {
-  description = "Scheduled defragmentation of etcd, one member at a time, such as `{ schedule = \"0 3 * * 0\" }`. A member is left alone if less than `min_free_percent` of its database file is free. Default: no scheduled defragmentation."
+  description = "Defragmentation of etcd, one member at a time. By default, the hosts free space when etcd nears or reaches its quota; `{ automatic = false }` turns that off. A schedule, such as `{ schedule = \"0 3 * * 0\" }`, also defragments each member with at least `min_free_percent` of free space in its database file."
   type = object({
-    schedule         = string
+    automatic        = optional(bool)
+    schedule         = optional(string)
     time_zone        = optional(string)
     min_free_percent = optional(number)
   })

@@ -155,7 +155,9 @@ fn destroys_without_lost_host(on: &Local) {
     on.destroy_fails()
         .prints("these hosts are unreachable, and would continue taking snapshots: c.")
         .prints("set `lost_hosts = [\"c\"]`, apply");
-    assert!(!on.processes("a", "ha-agent").is_empty(), "the others have stopped taking snapshots");
+    let agents = on.processes("a", "ha-agent");
+    let takes_snapshots = agents.iter().any(|it| is_backup(it.as_raw_nonzero().get()));
+    assert!(takes_snapshots, "the others have stopped taking snapshots");
 
     spec(on, yearly, &format!("{keeps}\n  lost_hosts = [\"c\"]"));
     let text = fs::read_to_string(on.path("main.tf")).unwrap();

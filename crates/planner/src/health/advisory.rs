@@ -45,6 +45,12 @@ pub enum Advisory {
     NoRecoveryBundle,
     /// The last apply of the control plane has left this work, for this cause. A plan shows it as drift.
     PostponedWork(ClusterWork, String),
+    /// The hosts of etcd have cleared the alarm NOSPACE by themselves, this long ago.
+    ClearedAlarm(String),
+    /// These hosts have defragmented a mostly empty database near its quota, the last of them this long ago.
+    ShrunkDatabase(Vec<String>, String),
+    /// This host does not take its step towards clearing the alarm NOSPACE, for this reason.
+    HinderedRecovery(String, String),
 }
 
 impl Advisory {
@@ -71,7 +77,10 @@ impl Advisory {
             | Self::SingleCopy
             | Self::DirectService
             | Self::NoRecoveryBundle
-            | Self::PostponedWork(..) => None,
+            | Self::PostponedWork(..)
+            | Self::ClearedAlarm(_)
+            | Self::ShrunkDatabase(..)
+            | Self::HinderedRecovery(..) => None,
         }
     }
 
@@ -112,6 +121,13 @@ impl Advisory {
                 "If a host dies, their watches wait 45 s. Set `service_through_load_balancer = true` in the module, or `service_endpoints`."
             }
             Self::PostponedWork(work, _) => work.advice(),
+            Self::ClearedAlarm(_) => {
+                "Writes failed until then. Look for a client that often rewrites large objects, or raise `quota_backend_bytes`."
+            }
+            Self::ShrunkDatabase(..) => {
+                "If that recurs, look for a client that often rewrites large objects, or raise `quota_backend_bytes`."
+            }
+            Self::HinderedRecovery(..) => "It tries again within five minutes.",
             Self::NoRecoveryBundle => {
                 "If all nodes are lost, so are the CAs and the key of the Secrets. Set `recovery_recipients`, and keep a copy of `recovery_bundle`."
             }
@@ -151,6 +167,17 @@ impl fmt::Display for Advisory {
             }
             Self::PostponedWork(work, cause) => {
                 write!(f, "{work}. {}", cause.trim_end_matches('.'))
+            }
+            Self::ClearedAlarm(ago) => {
+                write!(f, "etcd was full, and its hosts freed space and cleared the alarm {ago}")
+            }
+            Self::ShrunkDatabase(hosts, ago) => write!(
+                f,
+                "a mostly empty database neared the quota, and was defragmented on {} {ago}",
+                List(hosts)
+            ),
+            Self::HinderedRecovery(host, reason) => {
+                write!(f, "{host} does not free etcd's space by itself: {reason}")
             }
             Self::NoRecoveryBundle => f.write_str("the keys have no recovery bundle"),
         }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use clients::etcd::AlarmType;
 use clients::etcd::Credentials;
+use formats::defragmentation::Activity;
 use host::messages::FactsRequest;
 use host::{Host, HostError};
 use planner::etcd::{ClusterName, MemberId, quorum};
@@ -13,6 +14,7 @@ use planner::health::{Advisory, Expiring, Fault, Health, Problem};
 use planner::name::Name;
 use tokio::time::{Instant, timeout_at};
 
+use super::freed_space;
 use super::status::alarms;
 use crate::drivers::etcd::observe::hashes::lagging;
 use crate::drivers::etcd::observe::members::{Answer, ask_through};
@@ -33,6 +35,7 @@ struct Member {
     peers: Links,
     quota: u64,
     has_backup: bool,
+    activity: Activity,
 }
 
 /// Returns the unit of the member, and the units that renew its certificates and defragment it.
@@ -64,6 +67,8 @@ pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health
         alarms.iter().any(|it| it.alarm() == AlarmType::Nospace).then_some(space)
     };
     health.exhausted = members.values().filter_map(space).max_by_key(|it| it.file);
+    let activities: Vec<_> = members.iter().map(|(key, it)| (key.as_str(), &it.activity)).collect();
+    health.advisories.extend(freed_space::advisories(&activities, health.exhausted.is_some()));
     health.expiries = expiries(Expiring::Ca, &access.ca);
 
     locate(&mut health, &access.members);
@@ -152,10 +157,11 @@ async fn check_member(
     let directory = certificates(access.name.as_str());
     let files = ["ca.crt", &format!("{PEER}.crt"), &format!("{PEER}.key")]
         .map(|it| format!("{directory}/{it}"));
-    let (member, renewal, defragmentation, peers) = tokio::join!(
+    let (member, renewal, defragmentation, activity, peers) = tokio::join!(
         services.check(&units[0], probe),
         services.check_if_installed(&units[1]),
         services.check_if_installed(&units[2]),
+        freed_space::read(host, &access.name),
         Links::dial(host, &peers, files)
     );
 
@@ -180,5 +186,5 @@ async fn check_member(
         .iter()
         .flat_map(|it| &it.names)
         .any(|it| it.starts_with(&prefix));
-    Ok(Member { answer: answer.flatten(), problems, peers, quota, has_backup })
+    Ok(Member { answer: answer.flatten(), problems, peers, quota, has_backup, activity })
 }

@@ -1,6 +1,7 @@
 //! Checks of an etcd cluster that change nothing.
 
 pub(super) mod drift;
+mod freed_space;
 pub(super) mod health;
 pub(super) mod preflight;
 pub(crate) mod probe;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use formats::defragmentation::activity_path;
 use host::HostError;
 use host::messages::service_request::Action;
 use planner::etcd::{Unit, state_directory};
@@ -84,6 +85,7 @@ impl EtcdCluster<'_> {
                 let layout = &layouts[&key];
                 remove_service(&host, &self.run_config.renewal(layout).unit()).await?;
                 remove_service(&host, &super::space::unit(name)).await?;
+                host.remove(&activity_path(name.as_str()), false).await?;
                 // No graceful shutdown is needed: clients have no requests to finish, and etcd's data is always consistent.
                 remove_services(&host, &[vec![layout.unit()]], Action::End).await?;
                 let member =

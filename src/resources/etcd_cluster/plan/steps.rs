@@ -15,7 +15,7 @@ use crate::lifecycle::host_resource::{PlannedSteps, possibly_replaced_hosts};
 use crate::provider::host_model::HostModel;
 use crate::resources::etcd_cluster::lifecycle::degraded::{self, DegradedMember};
 use crate::resources::etcd_cluster::model::{
-    EtcdClusterModel, EtcdMemberModel, has_same_settings, members, name,
+    EtcdClusterModel, EtcdMemberModel, defragmentation, has_same_settings, members, name,
 };
 use crate::resources::etcd_cluster::spec::placement;
 use crate::resources::etcd_cluster::{EtcdCluster, PrivateState};
@@ -285,8 +285,10 @@ pub(crate) fn observed(
             let is_current = is_same && old_key == key && !is_moved;
             let settings = Settings { version, address: before.address, is_current };
             serve(&mut facts, *data, settings);
-            facts.is_schedule_outdated = prior.defragmentation != planned.defragmentation
-                || is_moved && desired.defragmentation.is_some();
+            let has_other_quota = prior.quota_backend_bytes != planned.quota_backend_bytes;
+            facts.is_schedule_outdated = defragmentation::policy(&prior.defragmentation)
+                != desired.defragmentation
+                || (is_moved || has_other_quota) && desired.defragmentation.is_some();
             if !has_same_sans || is_moved {
                 facts.certificates = Certificates::OtherNames;
             }
