@@ -143,6 +143,35 @@ pub(crate) fn leaving_machines<R: HostResource>(
     Instance::all(R::hosts(prior)).into_iter().filter(leaves).map(|it| it.key).collect()
 }
 
+/// Returns the keys in `prior` that have no `instance_id`, and whose addresses are no longer known to be in use, while the plan has
+/// unknown addresses and `deletion_protection`. Such a plan usually replaces the machines from which the addresses come.
+fn unconfirmed_machines<R: HostResource>(prior: &R::Model, planned: &R::Model) -> BTreeSet<String> {
+    let attributes = planned.encode_object();
+    let is_protected =
+        attributes.get("deletion_protection").is_some_and(|it| *it != Datum::Bool(false));
+    let has_known_addresses = |entry: &HostConfig<'_>| {
+        entry.host.known().is_some_and(|it| it.address.is_known()) && !entry.address.is_unknown()
+    };
+    let has_unknown_addresses = attributes.get(R::HOSTS_ATTRIBUTE).is_some_and(Datum::is_unknown)
+        || !R::hosts(planned).all(|it| has_known_addresses(&it));
+    if !is_protected || !has_unknown_addresses {
+        return BTreeSet::new();
+    }
+    let now = Instance::all(R::hosts(planned).filter(has_known_addresses));
+    let is_unconfirmed =
+        |was: &Instance| was.id.is_null() && !now.iter().any(|it| was.has_location_of(it));
+    Instance::all(R::hosts(prior)).into_iter().filter(is_unconfirmed).map(|it| it.key).collect()
+}
+
+/// Returns the keys in `prior` whose machines the guards of a plan count as destroyed: the [gone](gone_machines) and the
+/// [unconfirmed](unconfirmed_machines) ones. The plan inside the apply knows all addresses, so it finds no more keys than the first plan.
+pub(crate) fn doomed_machines<R: HostResource>(
+    prior: &R::Model,
+    planned: &R::Model,
+) -> BTreeSet<String> {
+    &gone_machines::<R>(Some(prior), planned) | &unconfirmed_machines::<R>(prior, planned)
+}
+
 /// Returns the hosts that a run does not wait for: those in `lost_hosts`, which every type on hosts has, and the
 /// [gone machines](gone_machines).
 pub(crate) fn lost_hosts<R: HostResource>(

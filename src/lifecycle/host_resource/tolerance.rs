@@ -7,7 +7,7 @@ use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
 
 use super::HostResource;
-use super::instances::{gone_machines, leaving_machines};
+use super::instances::{doomed_machines, leaving_machines};
 
 /// The number of hosts that a resource can lose, and the hosts that had failed at the last refresh.
 #[derive(Default)]
@@ -25,18 +25,18 @@ pub(crate) struct Tolerance {
 
 impl Tolerance {
     /// The advice for a refused plan that does not really destroy the machines.
-    pub(crate) const HINT: &str = "If the old machines are already gone, name them in `lost_hosts`. If they keep running, remove only `instance_id` from their entries and apply, then make this change.";
+    pub(crate) const HINT: &str = "If the old machines are already gone, name them in `lost_hosts`. If they keep running, remove only `instance_id` from their entries and apply, then make this change. If they keep running and have no `instance_id`, set `deletion_protection = false` together with this change, and remove that line after the apply.";
 
     /// Returns a sentence that names the failing hosts, if the plan lets Terraform destroy more machines than the resource tolerates.
     ///
-    /// The result depends only on the last refresh and on [`gone_machines`], so the plan during the apply accepts whatever the first
+    /// The result depends only on the last refresh and on [`doomed_machines`], so the plan during the apply accepts whatever the first
     /// plan has accepted.
     pub(crate) fn excess<R: HostResource>(
         &self,
         prior: &R::Model,
         planned: &R::Model,
     ) -> Option<String> {
-        let gone = &gone_machines::<R>(Some(prior), planned) | &self.unrecorded;
+        let gone = &doomed_machines::<R>(prior, planned) | &self.unrecorded;
         let at_risk: Vec<_> = gone.iter().filter(|it| !self.is_lost(it)).collect();
         // After an interrupted apply, the new machine has a known ID, and the refresh rejects its host key.
         let is_replaced_already = |key: &&String| {
@@ -57,7 +57,7 @@ impl Tolerance {
             format!(" The last refresh also found {} unhealthy or unreachable.", List(&others))
         };
         Some(format!(
-            "Terraform may destroy the machines of {} before the provider runs, because their entries are removed, or their `host.instance_id` changes or is not known yet.{also}",
+            "Terraform may destroy the machines of {} before the provider runs, because their entries are removed, their `host.instance_id` changes, or their ID or address is not known yet.{also}",
             List(&gone.iter().collect::<Vec<_>>())
         ))
     }
@@ -70,9 +70,10 @@ impl Tolerance {
         planned: &R::Model,
         harm: &str,
     ) -> Option<Diagnostic> {
-        let leaving = leaving_machines::<R>(prior, planned);
+        let doomed = doomed_machines::<R>(prior, planned);
+        let leaving = &leaving_machines::<R>(prior, planned) - &doomed;
         let needed: Vec<_> = leaving.iter().filter(|it| !self.is_lost(it)).collect();
-        let all = &gone_machines::<R>(Some(prior), planned) | &leaving;
+        let all = &doomed | &leaving;
         if needed.is_empty()
             || all.len() + self.other_failed::<R>(prior, &all).len() <= self.failures
         {

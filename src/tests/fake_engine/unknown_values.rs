@@ -115,7 +115,10 @@ impl Case<'_> {
         paths.retain(|path| path.last().is_some_and(|it| it != "instance_id"));
         let (mut failures, mut fail_alone) = (Vec::new(), BTreeSet::<&Path>::new());
         for subset in subsets(&paths) {
-            if subset.iter().any(|it| fail_alone.contains(*it)) {
+            // So does an unknown address, unless the configuration is known to turn `deletion_protection` off.
+            let may_be_protected =
+                1 < subset.len() && subset.iter().any(|it| it[0] == "deletion_protection");
+            if may_be_protected || subset.iter().any(|it| fail_alone.contains(*it)) {
                 continue;
             }
             let Err(why) = self.check(&subset).await else { continue };

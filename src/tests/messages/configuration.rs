@@ -116,6 +116,9 @@ pub(super) async fn of_etcd_clusters() -> Vec<String> {
         let [a, b, c] = ["10.0.0.11", "10.0.0.12", "10.0.0.13"].map(|at| machine(at, id));
         json!({"members": {"etcd-1": a, "etcd-2": b, "etcd-3": c}})
     };
+    let mut unprotected_purge = host(json!({"address": "?"}));
+    unprotected_purge["deletion_protection"] = false.into();
+    unprotected_purge["on_destroy"] = "purge".into();
     let rows = [
         (None, json!({"name": "Prod"})),
         (None, json!({"quota_backend_bytes": 16384})),
@@ -151,7 +154,7 @@ pub(super) async fn of_etcd_clusters() -> Vec<String> {
             restore(json!({"generation": 1, "file": "/a"})),
         ),
         (Some(three("i-1")), three("?")),
-        (Some(host(json!({"address": "10.0.0.11"}))), host(json!({"address": "?"}))),
+        (Some(host(json!({"address": "10.0.0.11"}))), unprotected_purge),
         (Some(json!({})), json!({"name": "other"})),
         (Some(json!({})), two(at("192.0.2.1", "192.0.2.1"), at("192.0.2.2", "192.0.2.2"))),
     ];

@@ -11,7 +11,7 @@ use crate::drivers::etcd::RunConfig;
 use crate::drivers::{Recorded, record_name};
 use crate::engine::FleetKey;
 use crate::lifecycle::fleet::fleet;
-use crate::lifecycle::host_resource::instances::{gone_machines, leaving_machines};
+use crate::lifecycle::host_resource::instances::{doomed_machines, leaving_machines};
 use crate::provider::Client;
 use crate::resources::etcd_cluster::model::EtcdClusterModel;
 use crate::resources::etcd_cluster::restore::LOOKUP_TIMEOUT;
@@ -41,7 +41,7 @@ impl Doomed {
         private: &PrivateState,
     ) -> Self {
         let tolerance = replacement::tolerance(prior, planned, private);
-        let gone = gone_machines::<EtcdCluster>(Some(prior), planned);
+        let gone = doomed_machines::<EtcdCluster>(prior, planned);
         let seen = &gone - &tolerance.unreachable;
         Self {
             with_data: &seen - &tolerance.empty,

@@ -59,7 +59,6 @@ async fn refuses_more_replacements_than_tolerated() {
         assert_eq!(found, expected, "{before} to {after} with {health}");
     }
     assert!(is_refused("123", &json!({"members": "?"}), "...").await);
-    assert!(!is_refused("---", &json!({"members": "?"}), "...").await);
 }
 
 /// Returns `members` from entries such as `a1x`: the key, the last octet of the address, and the ID.
@@ -91,6 +90,31 @@ async fn counts_removed_entries() {
     let steps =
         reported(Some(&with_ids("123")), &entries("a11 b22 d44"), refreshed("...")).await.steps;
     assert!(steps[0].starts_with("remove c from the cluster"), "{steps:?}");
+}
+
+#[tokio::test]
+async fn counts_unknown_addresses_under_deletion_protection() {
+    let mut in_cluster = members("a b c");
+    for key in ["a", "b"] {
+        in_cluster[key]["address"] = "?".into();
+    }
+    for (edit, health, expected) in [
+        (entries("a? b? c?"), "...", true),
+        (entries("a1 b? c?"), "...", true),
+        (entries("d? e? f?"), "...", true),
+        // The IDs come too late to show that the machines stay.
+        (entries("a?1 b?2 c?3"), "...", true),
+        (json!({"members": in_cluster}), "...", true),
+        (json!({"members": "?"}), "...", true),
+        (entries("a1 b2 c?"), "...", false),
+        (entries("a1 b2 c?"), ".s.", true),
+        (entries("a1 b2 c3 d? e?"), "...", false),
+        (edited(entries("a1 b? c?"), &json!({"lost_hosts": ["b", "c"]})), ".uu", false),
+    ] {
+        assert_eq!(is_refused("---", &edit, health).await, expected, "{edit} with {health}");
+        let unprotected = edited(edit, &json!({"deletion_protection": false}));
+        assert!(!is_refused("---", &unprotected, health).await, "{unprotected} with {health}");
+    }
 }
 
 #[tokio::test]

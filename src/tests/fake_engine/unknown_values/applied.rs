@@ -83,7 +83,10 @@ mod ci {
             failures.iter().map(|it| format!("{name}: {it}")).collect()
         };
 
-        let config = json!({"name": "prod", "version": "3.6.16", "members": hosts("a b c")});
+        let config = json!({
+            "name": "prod", "version": "3.6.16", "members": hosts("a b c"),
+            "deletion_protection": false,
+        });
         let configs = (config, json!({"election_timeout": "2s"}));
         let found = Box::pin(create_and_update(&mut etcd, &machines, configs, None)).await;
         let mut failures = named("etcd", found);
@@ -101,6 +104,7 @@ mod ci {
         let config = json!({
             "name": "prod", "version": "1.34.4", "endpoint": "api.example.test:6443",
             "shutdown_delay": "0s", "nodes": hosts("a b"), "recovery_recipients": [RECIPIENT],
+            "deletion_protection": false,
         });
         let (configs, input) = ((config, json!({"nodes": hosts("a b c")})), Some(("etcd", access)));
         let found =

@@ -171,7 +171,7 @@ async fn plans_etcd_cluster() {
 
 #[tokio::test]
 async fn plans_etcd_restores_and_rotations() {
-    let config = json!({"name": "prod", "version": "3.6.16"});
+    let config = json!({"name": "prod", "version": "3.6.16", "deletion_protection": false});
     let restore = json!({
         "version": "3.6.14", "members": forwarded_hosts("d e f"), "lost_hosts": ["a"],
         "restore": {"generation": 1, "store": "s", "snapshot": "x", "discard_current_data": true},
@@ -327,6 +327,7 @@ mod ci {
             edited(kubeconfig.clone(), &json!({"pod_security": {"enforce": "baseline"}}));
         let config = json!({
             "name": "prod", "version": "1.34.4", "endpoint": "192.0.2.100:443", "port": 443,
+            "deletion_protection": false,
             "etcd": etcd(json!({})), "etcd_prefix": "/prod", "nodes": named_hosts("a b"),
             "service_cidrs": ["10.244.0.0/16"], "pod_cidrs": ["10.96.0.0/25"],
             "controller_manager": {"extra_args": ["--node-cidr-mask-size=27"]},
@@ -349,7 +350,7 @@ mod ci {
         let unused = "apiVersion: audit.k8s.io/v1beta1\nkind: Policy\nrules:\n- level: Metadata\n";
         let config = json!({
             "name": "prod", "version": "1.34.4", "endpoint": "api.example.test:6443",
-            "etcd": etcd(json!({})), "nodes": forwarded_hosts("a b"),
+            "etcd": etcd(json!({})), "nodes": forwarded_hosts("a b"), "deletion_protection": false,
             "service_cidrs": ["fd00::/112"], "pod_cidrs": ["fd01::/56"],
             "audit_log": false, "audit": {"policy": unused},
             "recovery_recipients": [RECIPIENT], "rotations": {"service_account_key": 2},

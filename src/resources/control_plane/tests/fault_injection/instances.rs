@@ -15,6 +15,21 @@ fn with_ids(mut config: Json, ids: [&str; 3]) -> Json {
     config
 }
 
+#[tokio::test(start_paused = true)]
+async fn refuses_unknown_addresses_of_all_nodes_under_deletion_protection() {
+    let (machines, mut terraform) = (Machines::with_etcd(&HOSTS), new_engine());
+    let mut config = plain("a1 b2 c3");
+    terraform.apply(&machines, Some(&config)).await.unwrap();
+    for key in ["a", "b", "c"] {
+        config["nodes"][key]["host"]["address"] = "?".into();
+    }
+    config["deletion_protection"] = true.into();
+    let error = terraform.plan_only(&machines, &config).await.unwrap_err();
+    assert!(error.contains("would lose the control plane's keys"), "{error}");
+    config["deletion_protection"] = false.into();
+    terraform.plan_only(&machines, &config).await.unwrap();
+}
+
 /// Terraform replaces the machine after the refresh, so the plan sees no drift.
 #[tokio::test(start_paused = true)]
 async fn replaces_machine_in_one_apply() {
