@@ -106,6 +106,9 @@ module "cluster" {{
   rotations           = {{ ca = {ca} }}
   trust_previous_ca   = {trusts_previous_ca}
   deletion_protection = false
+
+  # The machines go without a drain. `leaving` tests the default.
+  prepare_machine_destroy = false
 }}
 
 resource "helm_release" "flannel" {{

@@ -12,7 +12,7 @@ use formats::recovery::{Identity, open};
 use futures_util::future::OptionFuture;
 use planner::name::List;
 use planner::node_pool::eviction::DrainPolicy;
-use planner::operation::Role;
+use planner::operation::{Refusal, Role};
 use tfplugin::api::{Applied, Context, Created, Deleted, Object, Planning, Read, Resource, Wanted};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model::Nothing;
@@ -231,6 +231,9 @@ async fn take_out(
     let operation = Operation::Leave { machines, spared };
     let outcome =
         perform(&opened.cluster, &operation, run(context, ApprovedChanges::default())).await;
+    if orders.are_all_lost && has_no_answer(&outcome) {
+        return Ok(());
+    }
     match (kept_machines(&operation, &outcome), bundle) {
         (None, _) => Ok(()),
         (Some(error), Some(Err(reason))) => Err(with_unusable_bundle(error, &reason)),
@@ -260,11 +263,19 @@ pub(crate) fn with_unusable_bundle(error: Diagnostic, reason: &str) -> Diagnosti
     ))
 }
 
+fn has_no_answer(outcome: &Outcome) -> bool {
+    let refusal = outcome.stopped.as_ref().and_then(|stopped| stopped.refusal::<Refusal>());
+    refusal == Some(&Refusal::NoHostAnswers)
+}
+
 /// Returns the error that keeps Terraform from destroying the machines.
 pub(crate) fn kept_machines(operation: &Operation, outcome: &Outcome) -> Option<Diagnostic> {
     let hosts = Vec::from_iter(operation.named_hosts());
     let summary = format!("The machines of {} are not destroyed", List(&hosts));
-    let error = failure(&summary, operation, outcome)?;
+    let mut error = failure(&summary, operation, outcome)?;
+    if has_no_answer(outcome) {
+        error = error.hint("If the machines are gone for good, name all of them in `lost_hosts`. If the cluster was never created, set `prepare_machine_destroy = false` in the module for this apply.");
+    }
     Some(error.hint("Correct that and apply again. If you revert the edit instead, the next apply puts every host back into service."))
 }
 

@@ -25,7 +25,8 @@ model! {
         hosts: Value<BTreeMap<String, HostModel>> = required().check(not_empty()).changes("machines that go are taken out of service first"),
         /// The node pools of the cluster, by name.
         node_pools: Value<BTreeMap<String, MachinePoolModel>> = optional().changes("machines that go are drained first"),
-        /// The `lost_hosts` of the cluster. Such a machine leaves at once if it does not answer.
+        /// The `lost_hosts` of the cluster. Such a machine leaves at once if it does not answer. If no host answers, machines leave only if
+        /// they and all `hosts` are named here.
         lost_hosts: Value<BTreeSet<String>> = optional().records_change(),
         /// The `restore.generation` of the `ha_etcd_cluster`. A plan that restores may destroy any machines.
         restore_generation: Value<i64> = optional().records_change(),

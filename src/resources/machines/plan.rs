@@ -21,6 +21,8 @@ use crate::provider::host_model::HostModel;
 #[serde(default)]
 pub(crate) struct Orders {
     pub(super) going: Vec<Going>,
+    /// True if the planned `lost_hosts` names every machine in `hosts`, and every other machine that goes.
+    pub(super) are_all_lost: bool,
     /// The planned `restore_generation`.
     pub(super) restore_generation: Option<i64>,
     /// True if the plan raises that generation.
@@ -68,8 +70,11 @@ pub(super) fn plan(change: &mut Planning<Machines>) -> Diagnostics {
         }
     };
     let generation = planned.restore_generation.known().copied();
+    let hosts = prior.hosts.or_default();
+    let mut asked = hosts.keys().chain(going.iter().map(|machine| &machine.name));
     change.private = Orders {
         going: going.iter().map(orders_for).collect(),
+        are_all_lost: asked.all(|name| lost.contains(name)),
         restore_generation: generation,
         raises_generation: prior.restore_generation.known().copied() < generation,
         recovers: planned.recovery.or_default() && planned.recover_from.is_null(),

@@ -1,12 +1,14 @@
 //! The edits for which `ha_machines` is replaced, and the orders that its delete then gets.
 
 use serde_json::{Value as Json, json};
-use tfplugin::api::{Object, Planning};
+use tfplugin::api::{Deleted, Object, Planning, Resource as _};
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::model::configured;
 
 use super::Machines;
 use super::plan::{Orders, plan};
+use crate::drivers::etcd::fake;
+use crate::tests::fake_engine::{Terraform, context};
 
 fn host(number: u8, id: Option<&str>) -> Json {
     json!({ "address": format!("10.0.0.{number}"), "instance_id": id })
@@ -91,5 +93,35 @@ fn refuses_more_drains_than_pool_allows() {
             allow(it);
         };
         assert_eq!(going(both).len(), 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn keeps_machines_while_no_host_answers_unless_all_are_lost() {
+    const ADDRESSES: [&str; 4] = ["10.0.0.1", "10.0.0.2", "10.0.0.8", "10.0.0.9"];
+    for (lost, is_kept) in [
+        (json!([]), true),
+        (json!(["b", "w"]), true),
+        (json!(["a", "b"]), true),
+        (json!(["a", "b", "w"]), false),
+    ] {
+        let machines = fake::Machines::new(&ADDRESSES);
+        for address in ADDRESSES {
+            machines.host(address).set_unreachable(true);
+        }
+        let (change, _) = planned(|it| {
+            it["hosts"]["b"] = host(2, Some("i-new"));
+            it["node_pools"]["workers"]["nodes"]["w"] = host(9, Some("i-newer"));
+            it["lost_hosts"] = lost.clone();
+        });
+        let terraform = Terraform::new(tfplugin::api::erase_resource(Machines), Json::Null);
+        let object = Object { private: change.private, ..change.prior.unwrap() };
+        match Machines.delete(&terraform.client(&*machines), object, &context()).await {
+            Deleted::Gone(_) => assert!(!is_kept, "{lost}"),
+            Deleted::Remains(remains) => {
+                let error = format!("{:?}", remains.diags);
+                assert!(is_kept && error.contains("no host of the cluster"), "{lost}: {error}");
+            }
+        }
     }
 }

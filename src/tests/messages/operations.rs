@@ -124,6 +124,8 @@ fn unfinished(restart: &Operation) -> Vec<Diagnostic> {
         still_stopped: vec![s("a")],
         ..Outcome::default()
     };
+    let silence = Stopped::Refused(planner::operation::Refusal::NoHostAnswers.into());
+    let silence = Outcome { stopped: Some(silence), ..Outcome::default() };
     let drain = DrainPolicy::default();
     let suspend = Operation::Suspend { host: s("b"), drain };
     let leave = Operation::Leave { machines: vec![Departure::of("b", drain)], spared: Vec::new() };
@@ -138,6 +140,7 @@ fn unfinished(restart: &Operation) -> Vec<Diagnostic> {
         failure("The defragmentation did not finish", restart, &failed),
         failure("The operation did not finish", &suspend, &cancelled("drain b")),
         machines::kept_machines(&leave, &cancelled("drain b")),
+        machines::kept_machines(&leave, &silence),
     ];
     errors.into_iter().flatten().collect()
 }

@@ -193,8 +193,7 @@ module "cluster" {{
   load_balancer_nodes = ["a", "b", "c"]
   virtual_ip          = {{ address = "{virtual_ip}/24", router_id = 71 }}
 
-  prepare_machine_destroy = true
-  deletion_protection     = false
+  deletion_protection = false
 }}
 
 resource "ha_kubeconfig_file" "admin" {{
