@@ -23,7 +23,8 @@ model! {
         /// `AuthenticationConfiguration`. A token never yields a user or group name that begins with `system:`, or the user name of a
         /// component such as `kube-apiserver-kubelet-client`.
         jwt: Value<Vec<JwtModel>> = optional().check(length(0, 64)),
-        /// Refuses tokens that claim the group `ha:cluster-admins`, which has all rights. Certificates are not affected. Default: `false`.
+        /// Refuses tokens that claim the group `ha:cluster-admins`, which has all rights. Certificates are not affected. Required if a
+        /// mapping of `groups` can yield that group, because it is an expression or has no `prefix` that excludes the name.
         refuse_admin_group: Value<bool> = optional(),
     }
 }
@@ -267,30 +268,25 @@ fn claim_rule(model: &ClaimRuleModel, at: Path, errors: &mut Diagnostics) -> Opt
     }
 }
 
-/// Warns about each issuer whose tokens can claim the administrators' group, if the plan creates or changes `authentication`.
-pub(crate) fn admin_group_warnings(
-    prior: Option<&Value<AuthenticationModel>>,
-    planned: &Value<AuthenticationModel>,
-) -> Diagnostics {
-    let is_open = |it: &&AuthenticationModel| {
-        matches!(it.refuse_admin_group, Value::Null | Value::Known(false))
-    };
-    let changed = planned.known().filter(|_| prior != Some(planned));
-    let issuers = changed.filter(is_open).and_then(|it| it.jwt.known());
-    let warning = |(index, jwt): (usize, &JwtModel)| {
+/// Requires `refuse_admin_group` if the tokens of an issuer can claim the administrators' group. No default is safe: `false` gives all
+/// rights away, and `true` locks out the administrators who log in with that group.
+pub(crate) fn check_admin_group(planned: &Value<AuthenticationModel>) -> Option<Diagnostic> {
+    let undecided = planned.known().filter(|it| it.refuse_admin_group.is_null())?;
+    let open_mapping = |(index, jwt): (usize, &JwtModel)| {
         let at = issuer_path(index).attribute("claim_mappings").attribute("groups");
         let groups = jwt.claim_mappings.known()?.groups.known()?;
         // Validation reports an incomplete mapping.
         let groups = mapping(groups, at.clone(), &mut Diagnostics::new())?;
-        let summary = format!("OIDC tokens can claim the group {ADMINISTRATORS}");
-        let detail = format!(
-            "`{at}` has no `prefix` that excludes {ADMINISTRATORS}. Anyone who can create or join a group of that name at the issuer gets all rights in the cluster."
-        );
-        let hint = "Set `authentication.refuse_admin_group = true`, or map the groups with a `prefix` such as `oidc:`.";
-        let warning = Diagnostic::warning(summary, detail).at(at).hint(hint);
-        groups.may_produce(ADMINISTRATORS).then_some(warning)
+        groups.may_produce(ADMINISTRATORS).then_some(at)
     };
-    issuers.into_iter().flatten().enumerate().filter_map(warning).collect()
+    let at = undecided.jwt.known()?.iter().enumerate().find_map(open_mapping)?;
+    let summary = format!("OIDC tokens can claim the group {ADMINISTRATORS}");
+    let detail = format!(
+        "`{at}` has no `prefix` that excludes {ADMINISTRATORS}, so anyone who can create or join a group of that name at the issuer would have all rights in the cluster. To refuse such tokens, add this line to `authentication`:\n\n  refuse_admin_group = true"
+    );
+    let hint =
+        "If your administrators log in with that group, add `refuse_admin_group = false` instead.";
+    Some(Diagnostic::error(summary, detail).at(at).hint(hint))
 }
 
 /// Refuses an issuer whose CA certificates have all expired. `expired` is its index and the time of the last expiry.

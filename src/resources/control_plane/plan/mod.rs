@@ -177,8 +177,7 @@ fn check_settings(
     ));
     found.extend(options::check(planned));
     found.extend(shared_ca::check(prior, planned, is_lost));
-    let login = prior.map(|it| &it.authentication);
-    found.extend(authentication::admin_group_warnings(login, &planned.authentication));
+    found.extend(authentication::check_admin_group(&planned.authentication));
     found.extend(without_renewal(prior, planned));
     found.extend(prior.and_then(|prior| key_advice::after_rotation(prior, planned)));
     found.extend(upgrade::warnings(prior, planned));

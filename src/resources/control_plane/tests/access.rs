@@ -39,23 +39,26 @@ async fn refuses_unsafe_logins() {
 }
 
 #[tokio::test]
-async fn warns_when_tokens_can_claim_admin_group() {
+async fn requires_decision_when_tokens_can_claim_admin_group() {
     for groups in [
         json!({"claim": "groups", "prefix": ""}),
         json!({"claim": "groups", "prefix": "ha:"}),
         json!({"expression": "claims.groups"}),
     ] {
-        let mut open = login_with_groups(groups);
-        for prior in [None, Some(&login(json!({})))] {
+        let open = login_with_groups(groups);
+        for prior in [None, Some(&login(json!({}))), Some(&open)] {
             let found = plan_of(prior, &open).await;
-            let paths: Vec<_> = found.iter().map(|it| it.path().to_string()).collect();
-            assert_eq!(paths, ["authentication.jwt[0].claim_mappings.groups"]);
-            assert!(!found.has_errors());
+            let path = "authentication.jwt[0].claim_mappings.groups";
+            expect(&found, &open, path, "refuse_admin_group = true");
         }
-        passes(Some(open.clone()), edited(open.clone(), &json!({"audit_log": false}))).await;
-        open["authentication"]["refuse_admin_group"] = true.into();
-        assert!(spec::desired(&planned_model(&open)).unwrap().unwrap().jwt[0].refuses_admin_group);
-        passes(None, open).await;
+        for refuses in [true, false] {
+            let mut decided = open.clone();
+            decided["authentication"]["refuse_admin_group"] = refuses.into();
+            let desired = spec::desired(&planned_model(&decided)).unwrap().unwrap();
+            assert_eq!(desired.jwt[0].refuses_admin_group, refuses);
+            passes(Some(open.clone()), decided.clone()).await;
+            passes(None, decided).await;
+        }
     }
     passes(None, login_with_groups(json!({"claim": "groups", "prefix": "oidc:"}))).await;
 }

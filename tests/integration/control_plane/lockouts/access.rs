@@ -158,18 +158,20 @@ mod soak {
             let has_status = || (list_secrets(name) == status).then_some(());
             until_within(Duration::from_mins(2), &format!("{name} gets {status}"), has_status);
         };
-        let warning = "OIDC tokens can claim the group ha:cluster-admins";
+        let refusing = |refuses: bool| {
+            login.replace("{ jwt =", &format!("{{ refuse_admin_group = {refuses}, jwt ="))
+        };
         configure(&on, &login, "", "");
-        let created = on.apply();
+        on.plan_fails().prints("refuse_admin_group = true");
+        configure(&on, &refusing(false), "", "");
+        on.apply();
         until_status("anna", "403");
         assert_eq!(list_secrets("kube-apiserver-kubelet-client"), "401");
         assert_eq!(list_secrets("ha:cluster-admins"), "200");
-        created.prints(warning);
-        on.plan().never_prints(warning);
 
         let processes = on.components("a");
-        configure(&on, &login.replace("{ jwt =", "{ refuse_admin_group = true, jwt ="), "", "");
-        on.apply_until_clean().never_prints(warning);
+        configure(&on, &refusing(true), "", "");
+        on.apply_until_clean();
         until_status("ha:cluster-admins", "401");
         assert_eq!(list_secrets("anna"), "403");
         assert_eq!(on.components("a"), processes);
