@@ -89,7 +89,7 @@ fn cluster_warnings() -> Vec<Diagnostic> {
     let postponed = [Postponed { action: Action::Delete, node: None, refused }];
     let edits = [
         Edit::KeptCorefile(vec![s("- cache 5"), s("+ cache 30")]),
-        Edit::Lost { object: s("ConfigMap kube-proxy"), fields: vec![s("config.conf")] },
+        Edit::Lost { object: s("ConfigMap kube-proxy"), fields: vec![s("kubeconfig.conf")] },
     ];
     let edits = edits.iter().map(|it| Diagnostic::warning(it.title(), it.to_string()));
     let previous_ca = previous_ca_warning(&[s("configmap shop/kube-root-ca.crt")]);

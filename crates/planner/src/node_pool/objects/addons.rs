@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 
 use super::node::ZONE_LABEL;
-use super::{KUBECONFIG, Object, SYSTEM, binding, config_map, grant, joined, kubeconfig};
+use super::{
+    KUBECONFIG, Object, PROXY_SETTINGS, SYSTEM, binding, config_map, grant, joined, kubeconfig,
+};
 use crate::control_plane::Version;
 use crate::node_pool::ClusterSettings;
 use crate::node_pool::desired::addon_versions::{ANNOTATION, AddonVersions, FIRST_COREDNS};
@@ -62,7 +64,7 @@ fn kube_proxy(cluster: &ClusterSettings, registry: &str, version: Version) -> Ve
     });
     let config_of = |settings: &Value| {
         let kubeconfig = kubeconfig(cluster, Some(&user)).to_string();
-        config_map(at, &json!({ "config.conf": format!("{settings:#}"), KUBECONFIG: kubeconfig }))
+        config_map(at, &json!({ PROXY_SETTINGS: format!("{settings:#}"), KUBECONFIG: kubeconfig }))
     };
     let with = |key: &str, value: Value| {
         let mut settings = settings.clone();
@@ -274,15 +276,42 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn keeps_edits_unless_settings_change() {
+    fn keeps_edits_when_ca_changes() {
         for found in [released(), read(object("ConfigMap", "first", PODS))].map(edited) {
             for ca in ["first", "second"] {
                 let wanted = object("ConfigMap", ca, PODS);
                 assert_eq!(read(wanted.clone().keeping_edits(&found)), edited(read(wanted)));
             }
-            let moved = object("ConfigMap", "second", "10.245.0.0/16");
-            assert_eq!(moved.clone().keeping_edits(&found).body, moved.body);
         }
+    }
+
+    #[test]
+    fn keeps_edited_settings_when_cluster_changes() {
+        let config_of = |cluster: &ClusterSettings| {
+            let mut all = kube_proxy(cluster, "registry.k8s.io", cluster.version).into_iter();
+            all.find(|it| it.title() == "ConfigMap kube-proxy").unwrap()
+        };
+        let settings = |ranges: &str| format!("# Ours.\n{EDITED}\nclusterCIDR: {ranges}\n");
+        let first = ClusterSettings { ca: "first".to_owned(), ..cluster() };
+        let moved = ClusterSettings { endpoint: "10.0.0.9:6443".to_owned(), ..first.clone() };
+        let mut dual = first.clone();
+        dual.pod_cidrs.push("fd00:1::/56".parse().unwrap());
+        for (cluster, before, after) in [
+            (&moved, PODS, PODS),
+            (&dual, PODS, "10.244.0.0/16,fd00:1::/56"),
+            (&dual, "10.0.0.0/8", "10.0.0.0/8"),
+        ] {
+            let mut found = read(config_of(&first));
+            found.data.insert(PROXY_SETTINGS.to_owned(), settings(before));
+            let written = config_of(cluster).merged_with(&Value::Null, &found);
+            assert_eq!(written.edit, None);
+            let data = read(written).data;
+            assert_eq!(data[PROXY_SETTINGS], settings(after));
+            assert_eq!(data[KUBECONFIG], read(config_of(cluster)).data[KUBECONFIG]);
+        }
+        // An edited kubeconfig is still replaced, and the plan says so.
+        let written = config_of(&dual).merged_with(&Value::Null, &edited(read(config_of(&first))));
+        assert!(written.edit.is_some_and(|it| it.to_string().contains(KUBECONFIG)));
     }
 
     #[test]

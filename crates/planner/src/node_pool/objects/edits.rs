@@ -5,14 +5,17 @@ use std::fmt;
 
 use serde_json::{Map, Value};
 
-use super::{DIGEST, KUBECONFIG, Object, digest, embedded_ca};
+use super::{DIGEST, KUBECONFIG, Object, PROXY_SETTINGS, digest, embedded_ca};
 use crate::kubernetes::{ConfigMap, Metadata};
 use crate::name::List;
+use crate::yaml;
 
 /// The name under which API servers record the provider's server-side applies.
 const MANAGER: &str = "terraform-provider-ha";
 /// Key of the configuration file in the ConfigMap of CoreDNS.
 const COREFILE: &str = "Corefile";
+/// Field of the pod ranges in the settings of kube-proxy.
+const POD_RANGES: &str = "clusterCIDR";
 const CONTAINERS: &str = "/spec/template/spec/containers";
 
 /// A manual edit that an update meets. Its `Display` is the detail of a plan's warning.
@@ -58,8 +61,8 @@ impl fmt::Display for Edit {
 }
 
 impl Object {
-    /// Returns the object to apply over `found`, of which `config` is the typed view. It keeps an edited Corefile, and the replicas and resources of a
-    /// workload. [`Self::edit`] tells what the user must know.
+    /// Returns the object to apply over `found`, of which `config` is the typed view. It keeps an edited Corefile, the settings of
+    /// kube-proxy, and the replicas and resources of a workload. [`Self::edit`] tells what the user must know.
     #[must_use]
     pub fn merged_with(mut self, found: &Value, config: &ConfigMap) -> Self {
         if self.body["data"].is_object() {
@@ -116,10 +119,18 @@ impl Object {
             self.body["data"][COREFILE] = edited.as_str().into();
             return self;
         }
+        let wanted_ranges = self.body["data"][PROXY_SETTINGS].as_str().and_then(pod_ranges);
         let merged = self.keeping_edits(found);
-        let without_ca = |file: &str| file.replace(embedded_ca(file).unwrap_or_default(), "");
+        // If the pod ranges stay, another server in the kubeconfig is the previous endpoint, and no edit.
+        let present_ranges = found.data.get(PROXY_SETTINGS).and_then(|it| pod_ranges(it));
+        let follows_endpoint = present_ranges.is_some() && present_ranges == wanted_ranges;
+        let edits_in = |file: &str| {
+            let server = embedded_server(file).filter(|_| follows_endpoint).unwrap_or_default();
+            file.replace(embedded_ca(file).unwrap_or_default(), "").replace(server, "")
+        };
         let is_replaced = |(key, file): &(&String, &String)| {
-            merged.body["data"][key].as_str().is_some_and(|it| without_ca(it) != without_ca(file))
+            let written = merged.body["data"][key].as_str();
+            *key != PROXY_SETTINGS && written.is_some_and(|it| edits_in(it) != edits_in(file))
         };
         let files = found.data.iter().filter(is_replaced).map(|it| it.0.clone()).collect();
         merged.losing(files)
@@ -145,18 +156,18 @@ impl Object {
     }
 
     /// Keeps the edits in `found` if this is the ConfigMap of kube-proxy, and it changes only because of another CA or a correction by
-    /// the provider. An edited file gets the new CA, but not the correction.
+    /// the provider. An edited file gets the new CA, but not the correction. Any other change keeps only the settings.
     pub(super) fn keeping_edits(mut self, found: &ConfigMap) -> Self {
         let old = found.data.get(KUBECONFIG).map(String::as_str).and_then(embedded_ca);
         let new = self.body["data"][KUBECONFIG].as_str().and_then(embedded_ca).map(str::to_owned);
-        let (Some(old), Some(new)) = (old, new) else { return self };
+        let (Some(old), Some(new)) = (old, new) else { return self.keeping_settings(found) };
         let was_applied = |data: &&Value| {
             let applied = digest(&self.plain_with(data).replace(&new, old));
             found.metadata.annotation(DIGEST) == Some(applied.as_str())
         };
         let applied =
             self.former_data.iter().chain([&self.body["data"]]).find(was_applied).cloned();
-        let Some(applied) = applied else { return self };
+        let Some(applied) = applied else { return self.keeping_settings(found) };
         for (key, value) in self.body["data"].as_object_mut().into_iter().flatten() {
             let file = found.data.get(key).map(|it| it.replace(old, &new));
             if let Some(edited) = file.filter(|it| applied[key].as_str() != Some(it.as_str())) {
@@ -165,6 +176,40 @@ impl Object {
         }
         self
     }
+
+    /// Keeps the settings of kube-proxy in `found`, if this is its ConfigMap.
+    fn keeping_settings(mut self, found: &ConfigMap) -> Self {
+        if let Some(ours) = self.body["data"][PROXY_SETTINGS].as_str()
+            && let Some(edited) = found.data.get(PROXY_SETTINGS)
+        {
+            let kept = with_added_pod_range(edited, ours).unwrap_or_else(|| edited.clone());
+            self.body["data"][PROXY_SETTINGS] = kept.into();
+        }
+        self
+    }
+}
+
+/// Returns the pod ranges in the settings of kube-proxy.
+fn pod_ranges(settings: &str) -> Option<String> {
+    Some(yaml::to_json(settings).ok()?.get(POD_RANGES)?.as_str()?.to_owned())
+}
+
+/// Returns the `edited` settings of kube-proxy with the pod ranges of `ours`. `pod_cidrs` can only gain a range, so this returns `None`
+/// for any other difference, which is an edit.
+fn with_added_pod_range(edited: &str, ours: &str) -> Option<String> {
+    let (old, new) = (pod_ranges(edited)?, pod_ranges(ours)?);
+    if !new.split(',').any(|range| range == old) {
+        return None;
+    }
+    // Only the value is replaced, so that comments stay.
+    let (before, after) = edited.rsplit_once(POD_RANGES)?;
+    Some(format!("{before}{POD_RANGES}{}", after.replacen(&old, &new, 1)))
+}
+
+/// Returns the host and port of the server in a kubeconfig.
+fn embedded_server(kubeconfig: &str) -> Option<&str> {
+    let (_, rest) = kubeconfig.split_once("https://")?;
+    rest.split(|it: char| it == '"' || it.is_whitespace()).next()
 }
 
 /// Adds to `fields` the paths in the tree `managed` at which `wanted` has another value than `found`. In that tree, `f:` precedes the

@@ -25,6 +25,8 @@ const TOKEN_GROUP: &str = "system:bootstrappers:kubeadm:default-node-token";
 pub(super) const SYSTEM: &str = "kube-system";
 /// Key of the kubeconfig in the ConfigMap of kube-proxy.
 pub(super) const KUBECONFIG: &str = "kubeconfig.conf";
+/// Key of the settings in the ConfigMap of kube-proxy.
+pub(super) const PROXY_SETTINGS: &str = "config.conf";
 
 /// The desired state of a Kubernetes object.
 #[derive(Clone, Debug)]

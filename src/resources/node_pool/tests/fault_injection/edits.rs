@@ -52,11 +52,22 @@ async fn keeps_edited_corefile_of_destroyed_pool() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn keeps_settings_of_kube_proxy_when_endpoint_moves() {
+    let mut pool = Running::new().await;
+    let config = pool.object(KUBE_PROXY);
+    let settings = config["data"]["config.conf"].as_str().unwrap().replace("iptables", "nftables");
+    pool.edit(KUBE_PROXY, &json!({"data": {"config.conf": settings}}));
+    let moved = spec(2, &json!({"control_plane": {"endpoint": "10.77.0.10:6443"}}));
+    let warnings = pool.plan_warnings(&moved).await;
+    assert!(!warnings.contains("ConfigMap kube-proxy"), "{warnings}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn warns_of_edits_that_are_overwritten() {
     let mut pool = Running::new().await;
     let moved = spec(2, &json!({"control_plane": {"endpoint": "10.77.0.10:6443"}}));
     assert!(!pool.plan_warnings(&moved).await.contains("ConfigMap kube-proxy"));
-    pool.edit(KUBE_PROXY, &json!({"data": {"config.conf": "mode: nftables"}}));
+    pool.edit(KUBE_PROXY, &json!({"data": {"kubeconfig.conf": "current-context: mine"}}));
     let warnings = pool.plan_warnings(&moved).await;
     assert!(warnings.contains("ConfigMap kube-proxy"), "{warnings}");
 
