@@ -17,6 +17,7 @@ mod on_call;
 mod one_member;
 mod operations;
 mod proxy;
+mod purges;
 mod reads;
 mod regressions;
 mod release;

@@ -1,9 +1,9 @@
 //! The etcd cluster planner: a pure function from the desired and observed state to the next step.
 //!
 //! [`next`] converges a cluster on its spec, and [`leave`] destroys it. `next` tries the `phases` in this order: `bootstrap` (only if no
-//! quorum was ever seen), `finish`, `promote_learner`, `rescue`, `space`, `add_members`, `remove_members`, `rolling_update`, `renew`.
-//! `api_servers` may put the restart of an API server before the step that a phase has chosen, and `consistency` judges the hashes of the
-//! members' data. [`predict`] applies the expected effect of a step, so that a plan can list the steps that follow.
+//! quorum was ever seen), `finish`, `promote_learner`, `rescue`, `space`, `add_members`, `remove_members`, `rolling_update`, `renew`,
+//! `purge`. `api_servers` may put the restart of an API server before the step that a phase has chosen, and `consistency` judges the
+//! hashes of the members' data. [`predict`] applies the expected effect of a step, so that a plan can list the steps that follow.
 //!
 //! # Requirements for observations
 //! - The member list comes from a linearizable read, or is absent. A member is healthy if it answers a linearizable read itself (for a
@@ -18,10 +18,10 @@
 //! - `control_planes` is required only if [`needs_api_servers`] is true for the step that would follow without it.
 //!
 //! # Requirements for performing steps
-//! A name refers to the desired host of that key. In [`Step::Decommission`] it refers to the former host, and in [`Step::Destroy`] to
-//! both. A step with several hosts runs on all of them concurrently. If it completes only in part, the planner returns it again for the
-//! remaining hosts. If the response to a membership change is lost, the next member list shows whether the change happened. No step
-//! works around a request that etcd rejects.
+//! A name refers to the desired host of that key. In [`Step::Decommission`] and [`Step::Purge`] it refers to the former host, and in
+//! [`Step::Destroy`] to both. A step with several hosts runs on all of them concurrently. If it completes only in part, the planner
+//! returns it again for the remaining hosts. If the response to a membership change is lost, the next member list shows whether the
+//! change happened. No step works around a request that etcd rejects.
 //!
 //! | step | required guarantee |
 //! |---|---|
@@ -46,6 +46,7 @@
 //! | `ResetLearner` | Calls `MemberRemove` for this id, if the member is still a learner, then continues like `MoveAside`. |
 //! | `MoveAside` | Requires our record, and data whose member id is absent from a freshly read member list. Stops the unit and renames the data and WAL directories. |
 //! | `Decommission` | Acts like `MoveAside`. Also removes the unit, wipes the CA key and the leaf certificates, and removes the record last. |
+//! | `Purge` | Acts like `Decommission`, but deletes the data and the [`state_directory`]. Leaves everything that was renamed to `*.aside-*`. |
 //! | `UpdatePeerUrl` | Writes the address to the host's journal, then calls `MemberUpdate` for this id with only this URL. Never updates a learner, because early patch releases would promote it. |
 //! | `Snapshot` | The host's agent streams its member's data into a file with mode 0600 in [`snapshots`], named after the version and revision. Once the size and the trailing digest are verified, this file and the previous snapshot are kept. Does not start if the disk lacks space. |
 //! | `EnableDowngrade` | etcd has accepted the downgrade. The members convert their data within seconds. |

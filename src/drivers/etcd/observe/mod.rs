@@ -287,6 +287,7 @@ pub(super) async fn observe(
         owner,
         token: host_state.token(),
         is_formed: host_state.is_formed,
+        cluster: host_state.cluster.map(planner::etcd::ClusterId),
         data: has_data.then(|| host_state.data()),
         unit,
         seeds: initial.seeds(),

@@ -90,6 +90,9 @@ impl EtcdCluster<'_> {
             Step::Decommission { host } => {
                 self.clean(&BTreeSet::from([FleetKey::former(host)]), Data::Aside).await
             }
+            Step::Purge { host } => {
+                self.clean(&BTreeSet::from([FleetKey::former(host)]), Data::Deleted).await
+            }
             Step::UpdatePeerUrl { host, member, peer_url } => {
                 let address = self.layouts[host.as_str()].placement.address;
                 let keys = BTreeSet::from([FleetKey::current(host)]);

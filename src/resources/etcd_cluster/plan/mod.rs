@@ -5,6 +5,7 @@ pub(super) mod consistency;
 pub(crate) mod doomed;
 pub(super) mod forecast;
 pub(super) mod moves;
+mod purge;
 pub(super) mod quota;
 pub(super) mod replacement;
 pub(super) mod step_text;
@@ -65,6 +66,9 @@ impl Plans for EtcdCluster {
                 change.private.common.approved =
                     approve_for_all_hosts::<Self>(&[Kind::Remove, Kind::MoveAside], before);
                 found.extend(steps::early_refusal(before, planned).iter().map(spec::explain));
+                if restore::raises_generation(before, planned) != Some(true) {
+                    found.extend(purge::warn_of_unlisted(before, planned, &[]));
+                }
                 return found;
             }
             Some(Err(errors)) => {
@@ -105,6 +109,7 @@ impl Plans for EtcdCluster {
                 refusal.as_ref().map(spec::explain).or_else(|| cas.blocked_by(&unreachable));
             found.extend(expected_failure::<Self>(prior, planned, error));
         }
+        found.extend(purge::warn_of_unlisted(prior, planned, &step_plan.steps));
         change.private.common.approved = step_plan.approved;
         cas.approve(&mut change.private.common.approved);
         let steps =

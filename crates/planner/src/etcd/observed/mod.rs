@@ -123,6 +123,8 @@ pub struct Facts {
     pub token: Option<Token>,
     /// True if the host's journal records that the cluster once had a quorum.
     pub is_formed: bool,
+    /// The cluster ID in the host's journal, which stays there while the data is moved aside or deleted.
+    pub cluster: Option<ClusterId>,
     /// The identity of the data in the data directory and the separate WAL directory, if there is any data.
     pub data: Option<Data>,
     /// The state of the etcd service.
@@ -287,6 +289,7 @@ impl Facts {
             owner: Owner::Unowned,
             token: None,
             is_formed: false,
+            cluster: None,
             data: None,
             unit: Unit::Absent,
             seeds: None,

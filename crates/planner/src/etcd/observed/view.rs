@@ -95,6 +95,11 @@ impl<'a> View<'a> {
         self.cluster.members.iter().any(|it| it.id == id)
     }
 
+    /// Returns true if a former host has our record, and no data of a listed member.
+    pub(crate) fn has_left(&self, facts: &Facts) -> bool {
+        facts.is_ours() && facts.data.is_none_or(|it| !self.lists(it.member))
+    }
+
     /// Returns the voters whose hosts are reachable but do not hold their data.
     pub(crate) fn absent(&self) -> impl Iterator<Item = (&MemberView<'a>, &'a Member)> {
         let member_views = self.member_views.iter().filter(|it| it.facts.is_some() && !it.has_data);
@@ -132,7 +137,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns true for a serving voter that is not known to be corrupt.
-    fn is_reliable(&self, member: &Member) -> bool {
+    pub(crate) fn is_reliable(&self, member: &Member) -> bool {
         !member.is_learner && member.is_healthy() && !self.cluster.is_corrupt(member)
     }
 

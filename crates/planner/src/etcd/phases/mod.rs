@@ -8,6 +8,7 @@ pub(super) mod destroy;
 pub(super) mod downgrade;
 pub(super) mod finish;
 mod promote_learner;
+mod purge;
 mod remove_members;
 mod renew;
 pub(super) mod rescue;
@@ -39,6 +40,7 @@ pub(super) type PhaseResult = Option<Next<Step, Refusal>>;
 /// - A voter is added or removed only after the data of the serving voters was compared. If it differs, only a minority is removed.
 /// - While the members disagree without a majority, nothing is started or changed.
 /// - A serving member is not removed while it is the last one that a serving API server uses, unless the cluster has an alarm.
+/// - The data of a removed member is deleted only on request, and only while every desired member is healthy.
 /// - Anything that already matches the spec is left untouched. When everything matches, the result is [`Next::Done`].
 pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     match decide(desired, observed) {
@@ -91,6 +93,7 @@ fn decide(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
         .or_else(|| remove_members::next(&view))
         .or_else(|| rolling_update::next(&view))
         .or_else(|| renew::next(&view))
+        .or_else(|| purge::next(&view))
         .unwrap_or(Next::Done)
 }
 

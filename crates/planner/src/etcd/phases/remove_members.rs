@@ -1,12 +1,14 @@
 //! Removal of members whose keys were deleted or moved to another machine. It runs after all new members have joined.
 
-use super::PhaseResult;
 use super::rescue::remove;
+use super::{PhaseResult, purge};
 use crate::Next;
+use crate::etcd::observed::Facts;
 use crate::etcd::observed::view::View;
 use crate::etcd::steps::Step;
 
-/// Removes members one at a time, with the leader last. Each removed member's host is cleaned before the next removal.
+/// Removes members one at a time, with the leader last. Each removed member's host is cleaned before the next removal, unless it
+/// waits for its `purge`.
 pub(crate) fn next(view: &View) -> PhaseResult {
     decommission(view).or_else(|| {
         let voters = view.leaving.iter().filter(|it| !it.member.is_learner);
@@ -25,9 +27,7 @@ pub(crate) fn next(view: &View) -> PhaseResult {
 
 /// Returns a step that cleans a reachable former host that has our record and whose member is no longer listed.
 fn decommission(view: &View) -> PhaseResult {
-    let is_over = |facts: &crate::etcd::observed::Facts| {
-        facts.is_ours() && facts.data.is_none_or(|it| !view.lists(it.member))
-    };
+    let is_over = |facts: &Facts| view.has_left(facts) && !purge::is_wanted(view, facts);
     let mut over = view.other_hosts().filter(|(_, it)| it.host.seen().is_some_and(is_over));
     let (host, _) = over.next()?;
     Some(Next::Act(Step::Decommission { host: host.clone() }))

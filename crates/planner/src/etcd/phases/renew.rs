@@ -1,5 +1,5 @@
-//! The last phase, which clients do not notice: renewal of expiring certificates, the defragmentation service, and update of the
-//! host records.
+//! The last work on the members, which clients do not notice: renewal of expiring certificates, the defragmentation service, and update
+//! of the host records.
 
 use super::PhaseResult;
 use super::bootstrap::names_of;

@@ -55,6 +55,8 @@ pub enum Step {
     MoveAside { host: Name },
     /// Stop a removed member, move its data aside, and wipe its copy of the CA.
     Decommission { host: Name },
+    /// Stop a removed member, and delete its data and its copy of the CA.
+    Purge { host: Name },
     /// Announce a member's new peer URL to the cluster.
     UpdatePeerUrl { host: Name, member: MemberId, peer_url: PeerUrl },
     /// Take a snapshot, verify it, and store it on the member's host.
@@ -158,7 +160,7 @@ impl crate::Step for Step {
             | Self::Defragment { .. }
             | Self::UpdatePeerUrl { .. } => Kind::Restart,
             Self::RemoveMember { .. } | Self::DropLearner { has_started: true, .. } => Kind::Remove,
-            Self::MoveAside { .. } | Self::Decommission { .. } | Self::Destroy { .. } => {
+            Self::MoveAside { .. } | Self::Decommission { .. } | Self::Purge { .. } | Self::Destroy { .. } => {
                 Kind::MoveAside
             }
         }
@@ -189,6 +191,7 @@ impl crate::Step for Step {
             | Self::Promote { host, .. }
             | Self::MoveAside { host }
             | Self::Decommission { host }
+            | Self::Purge { host }
             | Self::UpdatePeerUrl { host, .. }
             | Self::MoveLeader { to: host, .. }
             | Self::Snapshot { from: host, .. } => vec![host.as_str()],
@@ -270,6 +273,10 @@ impl fmt::Display for Step {
             Self::Decommission { host } => write!(
                 f,
                 "stop etcd on {host} permanently and rename its data to `*.aside-*`: that machine is no longer a member"
+            ),
+            Self::Purge { host } => write!(
+                f,
+                "stop etcd on {host} permanently and delete its data: that machine is no longer a member, and `on_destroy` is \"purge\""
             ),
             Self::UpdatePeerUrl { host, peer_url, .. } => {
                 write!(f, "change the peer URL of {host} to {peer_url}")

@@ -74,9 +74,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
             });
             update_member_list(observed, step);
         }
-        Step::Decommission { host } => {
-            clean_former(observed, host);
-        }
+        Step::Decommission { host } | Step::Purge { host } => clean_former(observed, host),
         Step::Snapshot { .. } | Step::ForceRaftSnapshot { .. } | Step::Compact { .. } => {}
         Step::EnableDowngrade { minor } => downgrade = Some(*minor),
         Step::CancelDowngrade { .. } => downgrade = None,

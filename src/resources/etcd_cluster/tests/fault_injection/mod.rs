@@ -11,6 +11,7 @@ mod forecasts;
 mod health;
 mod instances;
 mod pace;
+mod purges;
 mod restores;
 mod scenarios;
 mod snapshot_sources;

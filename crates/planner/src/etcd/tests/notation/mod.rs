@@ -270,6 +270,7 @@ const MACHINE: &Words<Machine> = &[
     ("data of another cluster", |it| {
         it.facts.data = Some(Data { cluster: ClusterId(9), member: MemberId(9) });
     }),
+    ("the journal of another cluster", |it| it.facts.cluster = Some(ClusterId(9))),
     ("the machine of a", |it| it.facts.machine = MachineId("a".to_owned())),
     // Alarms, database size and memory.
     ("corrupt", |it| (it.alarm, it.has_other_data) = (Some(Alarm::Corrupt), true)),

@@ -26,6 +26,11 @@ impl World {
             Step::Decommission { host } => {
                 ensure(!self.is_in_use(self.former_at(host)), "wipes a member")
             }
+            Step::Purge { host } => {
+                ensure(!self.is_in_use(self.former_at(host)), "wipes a member")?;
+                let is_healthy = ring.is_some_and(|it| self.active(it) == self.voters(it));
+                ensure(is_healthy, "deletes data while a member is down")
+            }
             Step::Restart { host } => self.may_pause(self.at(host)),
             Step::Defragment { member, .. } => {
                 let at = ring.and_then(|it| self.holder(it, *member));

@@ -77,6 +77,7 @@ impl World {
             Step::Reconfigure { .. }
             | Step::MoveAside { .. }
             | Step::Decommission { .. }
+            | Step::Purge { .. }
             | Step::Defragment { .. } => self.work_on_one(step, is_whole),
             Step::Snapshot { .. }
             | Step::ForceRaftSnapshot { .. }
@@ -143,7 +144,7 @@ impl World {
                 (machine.facts.reported, machine.is_full) = (None, false);
                 machine.facts.unit = Unit::Stopped;
             }
-            Step::Decommission { host } => {
+            Step::Decommission { host } | Step::Purge { host } => {
                 let at = self.former_at(host);
                 if self.is_visible(at) {
                     self.clean(at);

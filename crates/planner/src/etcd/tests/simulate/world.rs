@@ -108,6 +108,8 @@ pub(super) fn url(address: u8) -> &'static PeerUrl {
 pub(super) fn wanted(locations: &Locations, version: Version) -> Desired {
     let mut spec = spec("a", "3.6");
     spec.version = version;
+    // The size of the cluster changes at random, so both settings are tried.
+    spec.on_destroy = if locations.len() <= 3 { OnDestroy::Purge } else { OnDestroy::Keep };
     spec.members = locations
         .iter()
         .map(|(key, (_, address))| {
