@@ -58,9 +58,6 @@ module "control_plane" {
   addresses              = { for name, interface in aws_network_interface.this : name => interface.private_ip }
   control_plane_as_nodes = true
 
-  # A machine is drained and hands over its work before Terraform destroys it.
-  prepare_machine_destroy = true
-
   # Kubelets connect to the endpoint, so nodes wait until the load balancer forwards their connections.
   endpoint = "${aws_route53_record.api.name}:6443"
   endpoint_depends_on = concat(

@@ -64,9 +64,6 @@ module "control_plane" {
   addresses              = { for name, attachment in hcloud_server_network.this : name => attachment.ip }
   control_plane_as_nodes = true
 
-  # A machine is drained and hands over its work before Terraform destroys it.
-  prepare_machine_destroy = true
-
   # Kubelets connect to the endpoint, so nodes wait until the load balancer forwards their connections.
   endpoint            = local.endpoint
   endpoint_depends_on = [hcloud_load_balancer_service.api.id, hcloud_load_balancer_target.api.id]

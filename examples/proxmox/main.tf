@@ -50,9 +50,6 @@ module "control_plane" {
   nodes                  = { for name in local.workers : name => local.hosts[name] }
   control_plane_as_nodes = true
 
-  # A machine is drained and hands over its work before Terraform destroys it.
-  prepare_machine_destroy = true
-
   load_balancer_nodes = local.control_plane
   virtual_ip          = { address = "${var.virtual_ip}/${var.network.prefix_length}", router_id = var.router_id }
 

@@ -164,7 +164,7 @@ variable "lost_hosts" {
 }
 
 variable "deletion_protection" {
-  description = "If `true`, the etcd cluster and the control plane cannot be destroyed, and so neither can the module. Workers and node pools can still be removed, and are drained first."
+  description = "If `true`, the etcd cluster and the control plane cannot be destroyed, and so neither can the module. A host without `instance_id` whose address becomes unknown counts as destroyed, and a plan that would lose too many is refused. Workers and node pools can still be removed, and are drained first."
   type        = bool
   default     = true
   nullable    = false
@@ -211,7 +211,7 @@ variable "control_plane_nodes" {
 variable "prepare_machine_destroy" {
   description = "If true, a machine is checked, drained and taken out of service before Terraform destroys it; see `ha_machines`. That needs its `instance_id`. Switching this on or off disturbs nothing."
   type        = bool
-  default     = false
+  default     = true
   nullable    = false
 }
 
@@ -1090,7 +1090,7 @@ variable "migrate_from" {
 }
 
 variable "on_destroy" {
-  description = "Handling of data and keys on destroy: `keep` renames them and leaves them on the hosts, `purge` deletes them."
+  description = "Handling of data and keys on destroy: `keep` renames them and leaves them on the hosts, `purge` deletes them. `purge` also deletes the etcd data of a host that leaves the cluster."
   type        = string
   default     = "keep"
   nullable    = false

@@ -57,6 +57,15 @@ run "preinstalls_software_of_each_role" {
   }
 }
 
+run "prepares_machine_destroy_by_default" {
+  command = plan
+
+  assert {
+    condition     = length(ha_machines.this) == 1
+    error_message = "By default, machines are not taken out of service before Terraform destroys them."
+  }
+}
+
 run "applies_with_mocks" {
   assert {
     condition     = ha_dns_record.this[0].name == "api" && output.control_plane.id != ""

@@ -176,7 +176,7 @@ mod soak {
         example.variables.insert("etcd_quota_backend_bytes", "1073741824".to_owned());
         example.apply_until_clean().prints("restart etcd on");
 
-        example.run_on_state("destroy", &["-auto-approve"]).succeeds().prints("8 destroyed");
+        example.run_on_state("destroy", &["-auto-approve"]).succeeds().prints("9 destroyed");
         assert_eq!(bind.shows("api", "A"), "-");
         for node in NODES.into_iter().chain(["front"]) {
             // The agent of a local host exits with the provider, and the engine does not wait for that.

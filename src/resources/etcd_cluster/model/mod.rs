@@ -113,7 +113,8 @@ model! {
         lost_hosts: Value<BTreeSet<String>> = optional().default(Datum::Set(Set(Vec::new()))).records_change(),
         /// Whether destroying the cluster is refused.
         deletion_protection: Value<bool> = optional().default(true).records_change(),
-        /// What a destroy does with the data: `keep` renames it to `*.aside-*`, and `purge` deletes it. Data that a restore replaced is
+        /// What happens to the data on a destroy, and on a host that leaves `members`: `keep` renames it to `*.aside-*`, and `purge`
+        /// deletes it. A host that leaves is purged once all remaining members are healthy. Data that a repair or a restore replaced is
         /// always kept.
         on_destroy: Value<String> = optional().default("keep").records_change().check(one_of(&["keep", "purge"])),
         /// Steps that the apply of this plan performs, in order. Unlike the warning that lists them, they are part of a saved plan.
