@@ -3,6 +3,7 @@
 
 mod captured_lab;
 mod later;
+mod seventh;
 mod sixth;
 
 use std::collections::{BTreeMap, HashMap};

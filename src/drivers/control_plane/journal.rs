@@ -107,6 +107,16 @@ mod tests {
     }
 
     #[test]
+    fn keeps_postponed_work_of_release() {
+        let stored =
+            include_str!("../../../tests/fixtures/released/febfdc63/postponed/control-plane");
+        let stored = stored.strip_prefix("format 1\n").unwrap();
+        let read: HostState = serde_json::from_str(stored).unwrap();
+        assert!(read.postponed[&ClusterWork::Rewrite].contains("default/early"));
+        assert_eq!(serde_json::to_string_pretty(&read).unwrap(), stored);
+    }
+
+    #[test]
     fn refuses_unreadable_state() {
         let claim = Claim {
             kind: "control_plane".to_owned(),

@@ -163,3 +163,16 @@ impl<'a> NodeWriter<'a> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keeps_backlog_of_release() {
+        let stored = include_str!("../../../tests/fixtures/released/febfdc63/postponed/node");
+        let read: Backlog = serde_json::from_str(stored).unwrap();
+        assert!(read.refusals[0].starts_with("cannot set the labels and taints of a"));
+        assert_eq!(json!(read), stored.parse::<Value>().unwrap());
+    }
+}

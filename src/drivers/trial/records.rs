@@ -133,6 +133,25 @@ mod tests {
     }
 
     #[test]
+    fn keeps_records_of_release() {
+        for stored in [
+            include_str!(
+                "../../../tests/fixtures/released/febfdc63/trials/control_plane-prod.trial"
+            ),
+            include_str!(
+                "../../../tests/fixtures/released/febfdc63/trials/load_balancer-front.trial"
+            ),
+            include_str!(
+                "../../../tests/fixtures/released/febfdc63/trials/node_pool-workers.trial"
+            ),
+        ] {
+            let stored = stored.strip_prefix("format 1\n").unwrap();
+            let read: Record = serde_json::from_str(stored).unwrap();
+            assert_eq!(serde_json::to_string_pretty(&read).unwrap(), stored);
+        }
+    }
+
+    #[test]
     fn reads_record_of_witness() {
         let stored = r#"{"passed": [], "others": {"c":
             {"passed": [], "passed_by_others": ["api_write", "admission"], "is_new": true, "mode": "reversible"}}}"#;

@@ -122,6 +122,14 @@ impl<'a> Capture<'a> {
         self.save_inventory("credentials");
     }
 
+    /// Saves the files in which the control plane and the pool keep their postponed work on the first host.
+    pub(super) fn save_postponed_work(&self) {
+        let journal = format!("{RECORDS}/control_plane-prod.notes");
+        for (name, path) in [("control-plane", &*journal), ("node", "etc/kubelet/postponed.json")] {
+            self.write(&format!("postponed/{name}"), &fs::read(self.root(0).join(path)).unwrap());
+        }
+    }
+
     /// Saves the records of the first host's trials.
     fn save_trials(&self) {
         for entry in fs::read_dir(self.root(0).join(RECORDS)).into_iter().flatten().flatten() {

@@ -11,6 +11,8 @@ use std::path::Path;
 
 use harness::bind::Bind;
 use harness::engine::Engine;
+use harness::lived_in::webhooks::State;
+use harness::lived_in::{Kubectl, Webhooks};
 use harness::paths;
 use harness::release::Release;
 use serde_json::{Value, json};
@@ -93,6 +95,16 @@ mod soak {
     fn updates_09c6cdf3_without_drain_or_restart() {
         updates(&Released {
             commit: "09c6cdf3",
+            etcd: "3.7.4",
+            kubernetes: "1.34.3",
+            is_corrected: true,
+        });
+    }
+
+    #[test]
+    fn updates_febfdc63_without_drain_or_restart() {
+        updates(&Released {
+            commit: "febfdc63",
             etcd: "3.7.4",
             kubernetes: "1.34.3",
             is_corrected: true,
@@ -189,10 +201,25 @@ fn build_cluster(env: &mut NodesEnv<'_>, release: &Release, fixtures: &Path) {
         capture.save();
         capture.save_marks(release);
         capture.save_files_of_commands(release);
+        capture_postponed_work(env, fixtures);
     }
 
     env.kubectl(&format!("create deployment sample --image={IMAGE} --replicas=2"));
     env.kubectl("rollout status deployment/sample --timeout=5m");
+}
+
+/// Applies an edit while webhooks refuse its writes, saves the postponed work, and then lets the release finish it.
+fn capture_postponed_work(env: &mut NodesEnv<'_>, fixtures: &Path) {
+    let kubectl = Kubectl::new(&env.on.at.path("kubeconfig"));
+    let webhooks = Webhooks::start(env.on.lab.gateway());
+    webhooks.guard_nodes(&kubectl);
+    webhooks.guard_secrets(&kubectl, "Fail");
+    webhooks.set(State::Down);
+    env.example.variables.insert("edited", "true".to_owned());
+    env.example.run_on_state("apply", &["-auto-approve"]).succeeds();
+    Capture::if_requested(env, fixtures).unwrap().save_postponed_work();
+    kubectl.run("delete validatingwebhookconfigurations --all");
+    env.example.apply_until_clean();
 }
 
 /// Continues from the keyring, the CA files and the maintenance notes that the released provider has left on the hosts.
