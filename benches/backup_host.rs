@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use formats::backup::{Manifest, object, stamp};
 use harness::engine::Engine;
-use harness::gateway::{ACCESS, Gateway, SECRET};
+use harness::gateway::{Gateway, SECRET, give_keys};
 use harness::local_etcd::Local;
 use harness::local_hosts::processes_of;
 use harness::processes::{stdout_of, until};
@@ -50,7 +50,7 @@ impl BackupHost {
         let store = Gateway::new(&on).ok_or("there is no object store to measure with")?;
         configure(&on, &store, mib)?;
         let mut apply = on.command(&["apply", "-auto-approve"]);
-        apply.env("AWS_ACCESS_KEY_ID", ACCESS).env("AWS_SECRET_ACCESS_KEY", SECRET);
+        give_keys(&mut apply, SECRET);
         on.output("apply", apply).succeeds();
         until("the agent of the apply exits", || serving_agent(&on).is_none().then_some(()));
 
@@ -135,12 +135,7 @@ impl BackupHost {
 }
 
 fn configure(on: &Local, store: &Gateway, mib: u32) -> Result<()> {
-    on.provider(&format!(
-        "terraform {{\n  required_providers {{\n    ha = {{ source = \"terraform-ha/ha\" }}\n  }}\n}}\n\
-         provider \"ha\" {{\n  artifacts = {{ directory = \"{}\" }}\n  object_stores = {{ s = {{ {} }} }}\n}}\n",
-        on.programs.display(),
-        store.settings()
-    ));
+    on.provider(&store.provider(&on.programs));
     let quota = u64::from(mib + mib / 2 + 256).min(8 << 10) << 20;
     on.spec(&["a"], &format!("quota_backend_bytes = {quota}"));
     stdout_of(Command::new("age-keygen").arg("-o").arg(on.path("key.txt")));

@@ -5,7 +5,7 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use harness::gateway::{ACCESS, Gateway, SECRET};
+use harness::gateway::{Gateway, SECRET, give_keys};
 use harness::local_control_plane::{ControlPlaneEnv, PORT};
 use harness::versions::KUBERNETES;
 use serde_json::Value;
@@ -40,12 +40,7 @@ impl LargeCluster {
     ) -> Result<Self> {
         let on = new_environment()?;
         let store = Gateway::new(&on).ok_or("there is no object store to measure with")?;
-        on.provider(&format!(
-            "terraform {{\n  required_providers {{\n    ha = {{ source = \"terraform-ha/ha\" }}\n  }}\n}}\n\
-             provider \"ha\" {{\n  artifacts = {{ directory = \"{}\" }}\n  object_stores = {{ s = {{ {} }} }}\n}}\n",
-            on.path("programs").display(),
-            store.settings()
-        ));
+        on.provider(&store.provider(&on.path("programs")));
         let table =
             "| | time | per GiB | provider | agent |\n| --- | ---: | ---: | ---: | ---: |\n"
                 .to_owned();
@@ -99,7 +94,7 @@ impl LargeCluster {
         fs::create_dir_all(logs("large"))?;
         fs::write(&log, "")?;
         let mut command = self.on.command(arguments);
-        command.env("AWS_ACCESS_KEY_ID", ACCESS).env("AWS_SECRET_ACCESS_KEY", SECRET);
+        give_keys(&mut command, SECRET);
         command.env("TF_LOG_PROVIDER", "INFO").env("TF_LOG_PATH", log);
         crate::report::done(&mut command)
     }

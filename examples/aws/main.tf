@@ -74,14 +74,10 @@ module "control_plane" {
   # The load balancer needs two failed health checks, about 10 s, to notice that an API server is stopping. This is twice that time.
   shutdown_delay = "20s"
 
-  etcd_defragmentation = { schedule = "0 3 * * 0" }
-
   backup = {
-    schedule      = "0 * * * *"
     store         = "backups"
     retention     = { hourly = 24, daily = 14 }
     restore_drill = { schedule = "30 4 * * 1" }
-    encryption    = length(var.recovery_recipients) == 0 ? null : { recipients = var.recovery_recipients }
   }
 
   recovery_recipients = var.recovery_recipients

@@ -54,8 +54,6 @@ module "control_plane" {
   # Pods reach the API through the load balancers too, so that they notice a failed API server at once.
   service_through_load_balancer = !local.is_single
 
-  etcd_defragmentation = { schedule = "0 3 * * 0" }
-
   nodes                  = { for name, address in var.nodes : name => { address = address } }
   control_plane_as_nodes = true
   node_pool              = var.node_pool

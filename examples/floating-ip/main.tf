@@ -53,8 +53,6 @@ module "control_plane" {
   kubernetes_version = "1.37.3"
   endpoint           = "${var.floating_ip}:6443"
 
-  etcd_defragmentation = { schedule = "0 3 * * 0" }
-
   # By default, etcd and API servers run on all hosts.
   hosts               = { for name, host in var.hosts : name => { address = host.address } }
   load_balancer_nodes = keys(var.hosts)

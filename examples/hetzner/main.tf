@@ -22,7 +22,6 @@ provider "ha" {
   # cannot be known in advance.
   ssh = { host_key_policy = "accept-new" }
 
-  # The keys of the bucket come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   object_stores = {
     backups = {
       s3 = {
@@ -30,6 +29,9 @@ provider "ha" {
         region   = var.backup_bucket.location
         endpoint = "https://${var.backup_bucket.location}.your-objectstorage.com"
         prefix   = "${var.name}/"
+
+        access_key = var.backup_keys.access_key
+        secret_key = var.backup_keys.secret_key
       }
     }
   }
@@ -76,14 +78,10 @@ module "control_plane" {
   # The load balancer needs two failed health checks, about 10 s, to notice that an API server is stopping. This is twice that time.
   shutdown_delay = "20s"
 
-  etcd_defragmentation = { schedule = "0 3 * * 0" }
-
   backup = {
-    schedule      = "0 * * * *"
     store         = "backups"
     retention     = { hourly = 24, daily = 14 }
     restore_drill = { schedule = "30 4 * * 1" }
-    encryption    = length(var.recovery_recipients) == 0 ? null : { recipients = var.recovery_recipients }
   }
 
   recovery_recipients = var.recovery_recipients

@@ -14,6 +14,6 @@ output "ssh_addresses" {
 }
 
 output "recovery_bundle" {
-  description = "Keys of the control plane, encrypted to `recovery_recipients`. Keep a copy outside the cluster."
+  description = "Keys of the control plane, encrypted to `recovery_recipients`. Each snapshot contains them too."
   value       = module.control_plane.recovery_bundle
 }

@@ -42,6 +42,13 @@ variable "backup_bucket" {
   type        = object({ name = string, location = string })
 }
 
+variable "backup_keys" {
+  description = "S3 credentials for that bucket. Every control plane machine keeps a copy, so give them access to nothing else."
+  type        = object({ access_key = string, secret_key = string })
+  sensitive   = true
+  ephemeral   = true
+}
+
 variable "ssh_public_key" {
   description = "Public SSH key for new machines. Existing machines keep the key that they were created with."
   type        = string

@@ -51,6 +51,9 @@ module "control_plane" {
   load_balancer_nodes = [local.load_balancer]
   dns_zone            = var.dns_zone
 
+  # The address stays valid when the endpoint becomes a DNS name.
+  extra_sans = [var.load_balancer_address]
+
   etcd_quota_backend_bytes = var.etcd_quota_backend_bytes
 
   # `directory` is inside each host's root directory.

@@ -56,9 +56,6 @@ module "control_plane" {
   # Pods reach the API through the load balancers too, so that they notice a failed API server at once.
   service_through_load_balancer = true
 
-  etcd_defragmentation = { schedule = "0 3 * * 0" }
-
-  backup              = { schedule = "0 * * * *", directory = "/srv/etcd", every_member = true, retention = { last = 24, daily = 7 } }
   recovery_recipients = var.recovery_recipients
   deletion_protection = var.deletion_protection
 }
@@ -70,6 +67,6 @@ resource "ha_kubeconfig_file" "admin" {
 }
 
 output "recovery_bundle" {
-  description = "Keys of the control plane, encrypted to `recovery_recipients`. Keep a copy outside the cluster."
+  description = "Keys of the control plane, encrypted to `recovery_recipients`. Each snapshot contains them too."
   value       = module.control_plane.recovery_bundle
 }

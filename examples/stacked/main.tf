@@ -34,8 +34,6 @@ module "control_plane" {
   # The load balancers listen on the virtual IP and the API servers on the address of their host, so both can use port 6443.
   endpoint = "${split("/", var.virtual_ip)[0]}:6443"
 
-  etcd_defragmentation = { schedule = "0 3 * * 0" }
-
   # By default, etcd and API servers run on all hosts.
   hosts                = { for name, address in var.hosts : name => { address = address } }
   load_balancer_nodes  = keys(var.hosts)

@@ -390,6 +390,15 @@ resource "ha_dns_record" "this" {
 
 # Snapshots of etcd.
 
+locals {
+  # A snapshot in a bucket leaves the hosts, so it is encrypted unless `backup.encryption` says otherwise.
+  snapshot_recipients = (
+    var.backup == null ? [] :
+    var.backup.encryption != null ? var.backup.encryption.recipients :
+    var.backup.store != null ? coalesce(var.recovery_recipients, []) : []
+  )
+}
+
 resource "ha_etcd_backup" "this" {
   count = var.backup == null ? 0 : 1
 
@@ -404,7 +413,7 @@ resource "ha_etcd_backup" "this" {
   triggers    = var.backup.triggers
 
   every_member      = var.backup.every_member
-  encryption        = var.backup.encryption
+  encryption        = length(local.snapshot_recipients) == 0 ? null : { recipients = local.snapshot_recipients }
   restore_drill     = var.backup.restore_drill
   metrics_directory = var.backup.metrics_directory
   on_failure        = var.backup.on_failure

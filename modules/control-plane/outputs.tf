@@ -77,7 +77,7 @@ output "oidc_kubeconfigs" {
 }
 
 output "recovery_bundle" {
-  description = "Keys of the control plane, encrypted to `recovery_recipients`. Null if there are no recipients. Keep a copy outside the cluster."
+  description = "Keys of the control plane, encrypted to `recovery_recipients`. Null if there are no recipients. Each snapshot contains them too."
   value       = ha_control_plane.this.recovery_bundle
 }
 

@@ -124,22 +124,22 @@ variable "nodes" {
 }
 
 variable "backup" {
-  description = "Scheduled etcd snapshots. The etcd hosts take them on the cron `schedule` and save them in a `store` from the provider's `object_stores`, or in a `directory` on each host. `retention` sets how many are kept. Any change to `triggers` takes a snapshot immediately. `every_member`, `encryption`, `restore_drill`, `metrics_directory` and `on_failure` are those of `ha_etcd_backup`. Default: no snapshots."
+  description = "Scheduled etcd snapshots. By default, every member takes one each hour in `/srv/etcd`, and keeps the last 24 and one of each of the last 7 days. `null` turns them off. With a `store` from the provider's `object_stores`, they go to a bucket, encrypted to `recovery_recipients`; `encryption = { recipients = [] }` leaves them unencrypted. Any change to `triggers` takes a snapshot immediately. All fields are those of `ha_etcd_backup`."
   type = object({
     name        = optional(string, "backup")
-    schedule    = string
+    schedule    = optional(string)
     time_zone   = optional(string)
     store       = optional(string)
     directory   = optional(string)
     compression = optional(string)
     triggers    = optional(map(string))
-    retention = object({
+    retention = optional(object({
       last    = optional(number)
       hourly  = optional(number)
       daily   = optional(number)
       weekly  = optional(number)
       monthly = optional(number)
-    })
+    }))
     every_member      = optional(bool)
     encryption        = optional(object({ recipients = list(string) }))
     restore_drill     = optional(object({ schedule = string }))
@@ -147,7 +147,7 @@ variable "backup" {
     on_failure        = optional(object({ command = list(string) }))
     timeouts          = optional(object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) }))
   })
-  default = null
+  default = {}
 }
 
 variable "recovery_recipients" {

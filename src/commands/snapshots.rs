@@ -35,7 +35,7 @@ pub(super) async fn run(arguments: &Query) -> io::Result<String> {
     backups.retain(|known| known.resource == "ha_etcd_backup");
     if backups.is_empty() {
         return Err(io::Error::other(
-            "The cluster has no backup. Set `backup` in the module, or add an `ha_etcd_backup`, and apply.",
+            "The cluster has no backup. Remove `backup = null` from the module, or add an `ha_etcd_backup`, and apply.",
         ));
     }
     for known in &backups {

@@ -46,13 +46,13 @@ model! {
         /// Omits the SHA-256 checksum header from uploads. Some services reject that header; a bucket with Object Lock requires it.
         /// Default: `false`.
         skip_checksum: Value<bool> = optional(),
-        /// Access key. Default: the environment variable `AWS_ACCESS_KEY_ID`.
+        /// Access key. Default: the environment variable `AWS_ACCESS_KEY_ID`, which serves only restores and `ha_etcd_snapshots`. A
+        /// backup needs both keys here, because its hosts keep them, in a file that only root can read.
         access_key: Value<Secret<String>> = optional().sensitive().check(not_empty()),
-        /// Secret key. Default: the environment variable `AWS_SECRET_ACCESS_KEY`. Hosts store both keys in a file that only root can
-        /// read.
+        /// Secret key. Default: the environment variable `AWS_SECRET_ACCESS_KEY`.
         secret_key: Value<Secret<String>> = optional().sensitive().check(not_empty()),
         /// Session token of temporary credentials. Default: the environment variable `AWS_SESSION_TOKEN`, if both keys also come from
-        /// the environment.
+        /// the environment. A backup refuses a token, because its uploads would stop when the token expires.
         session_token: Value<Secret<String>> = optional().sensitive().check(not_empty()),
         /// Makes hosts authenticate with their IAM instance role instead of keys. Default: `false`.
         instance_role: Value<bool> = optional(),
@@ -126,7 +126,10 @@ fn s3(
         skip_checksum: reader.known("skip_checksum", &settings.skip_checksum).unwrap_or(false),
     };
     reader.finish(reported)?;
-    Ok(ObjectStore { name: name.to_owned(), bucket, keys: keys? })
+    let keys = keys?;
+    let are_given = settings.access_key.is_known() && settings.secret_key.is_known();
+    let has_ambient_keys = keys.is_some() && !are_given;
+    Ok(ObjectStore { name: name.to_owned(), bucket, keys, has_ambient_keys })
 }
 
 /// Returns the access keys, or `None` if hosts use their instance role.
@@ -172,7 +175,7 @@ fn keys(settings: &S3Settings, reader: &mut ObjectReader<'_>) -> Result<Option<K
     let (name, variable) = missing;
     let detail = format!("Neither `{name}` nor {variable} is set.");
     let error = Diagnostic::error("An object store has no credentials", detail).hint(
-        "Set one of them, or set `instance_role = true` if the hosts have an IAM instance role.",
+        "Set `access_key` and `secret_key`, or set `instance_role = true` if the hosts have an IAM instance role.",
     );
     Err(reader.error(name, error))
 }
@@ -222,6 +225,21 @@ mod tests {
         let written = json!({"bucket": "b", "access_key": "x", "secret_key": "y"});
         assert_eq!(found(written), keys("x", "y"));
         assert_eq!(found(json!({"bucket": "b", "instance_role": true})), None);
+    }
+
+    #[test]
+    fn tells_given_keys_from_those_of_environment() {
+        let aws = [("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")];
+        for (s3, is_ambient) in [
+            (json!({"bucket": "b"}), true),
+            (json!({"bucket": "b", "access_key": "x"}), true),
+            (json!({"bucket": "b", "access_key": "x", "secret_key": "y"}), false),
+            (json!({"bucket": "b", "instance_role": true}), false),
+        ] {
+            let client = client(json!({"object_stores": {"a": {"s3": s3}}}), &aws);
+            let store = client.object_store("a", &Path::default()).unwrap();
+            assert_eq!(store.has_ambient_keys, is_ambient, "{s3}");
+        }
     }
 
     #[test]

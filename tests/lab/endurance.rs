@@ -155,7 +155,7 @@ mod soak {
         let round_time = Duration::from_mins(minutes) / ROUNDS;
         let Some(on) = Stacked::new(Engine::Terraform, HOSTS.len()) else { return };
         let arguments = format!(
-            r#"backup = {{ schedule = "* * * * *", directory = "/srv/etcd", every_member = true, retention = {{ last = {KEPT_SNAPSHOTS} }} }}
+            r#"backup = {{ schedule = "* * * * *", retention = {{ last = {KEPT_SNAPSHOTS} }} }}
                service_through_load_balancer = true"#
         );
         on.configure(&HOSTS, &[], &arguments);

@@ -12,6 +12,16 @@ pub(crate) struct Overrides(BTreeMap<&'static str, String>);
 impl Overrides {
     pub(crate) fn set(&mut self, at: &Workspace, argument: &'static str, value: &str) {
         self.0.insert(argument, value.to_owned());
+        self.write(at);
+    }
+
+    /// Gives an argument its value in `main.tf` again, or its default.
+    pub(crate) fn unset(&mut self, at: &Workspace, argument: &'static str) {
+        self.0.remove(argument);
+        self.write(at);
+    }
+
+    fn write(&self, at: &Workspace) {
         let lines: Vec<_> =
             self.0.iter().map(|(name, value)| format!("{name} = {value}")).collect();
         let module = format!("module \"control_plane\" {{\n{}\n}}\n", lines.join("\n"));

@@ -44,6 +44,7 @@ override_resource {
 variables {
   admin_cidrs    = ["198.51.100.0/24"]
   backup_bucket  = { name = "example-backups", location = "fsn1" }
+  backup_keys    = { access_key = "access", secret_key = "secret" }
   ssh_public_key = "ssh-ed25519 AAAA first"
 
   machines = {

@@ -27,8 +27,3 @@ resource "ha_control_plane" "this" {
   # The public key that `age-keygen` prints. Keep the private key somewhere other than on the nodes.
   recovery_recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"]
 }
-
-# Save a copy of this output. Together with the age private key, it restores the control plane's keys if all nodes are lost.
-output "recovery_bundle" {
-  value = ha_control_plane.this.recovery_bundle
-}

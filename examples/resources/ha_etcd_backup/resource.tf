@@ -16,11 +16,8 @@ resource "ha_etcd_backup" "nightly" {
   on_failure        = { command = ["/usr/local/bin/page", "{message}"] }
 }
 
-# Additional snapshots on the etcd hosts themselves. They need no download, but are lost with the hosts.
+# Hourly snapshots in /srv/etcd of every member. They need no download, but are lost with the hosts.
 resource "ha_etcd_backup" "hourly" {
-  name      = "hourly"
-  cluster   = ha_etcd_cluster.this.access
-  schedule  = "0 * * * *"
-  directory = "/srv/etcd-backups"
-  retention = { last = 24 }
+  name    = "hourly"
+  cluster = ha_etcd_cluster.this.access
 }

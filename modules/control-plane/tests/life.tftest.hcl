@@ -39,7 +39,7 @@ run "starts_on_one_host" {
   }
 }
 
-run "adds_hosts_load_balancer_and_backup" {
+run "adds_hosts_and_load_balancer" {
   variables {
     hosts               = run.setup.hosts
     etcd_members        = ["a", "b", "c"]

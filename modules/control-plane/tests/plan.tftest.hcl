@@ -2,6 +2,8 @@
 
 provider "ha" {
   dns = { rfc2136 = { servers = ["127.0.0.1:1"], timeout = "100ms", retries = 0 } }
+
+  object_stores = { s3 = { s3 = { bucket = "snapshots", region = "eu-central-1", instance_role = true } } }
 }
 
 variables {
@@ -44,6 +46,74 @@ run "plans_with_defaults" {
   assert {
     condition     = output.load_balancer == null && output.addresses == null && output.dns_name == null
     error_message = "There is a load balancer without `load_balancer_nodes`, or a DNS record without `dns_zone`."
+  }
+}
+
+run "backs_up_by_default" {
+  command = plan
+
+  assert {
+    condition     = ha_etcd_backup.this[0].schedule == "0 * * * *" && ha_etcd_backup.this[0].retention.last == 24
+    error_message = "There are no hourly snapshots by default."
+  }
+
+  assert {
+    condition     = ha_etcd_backup.this[0].every_member == null && ha_etcd_backup.this[0].directory == null
+    error_message = "The backup does not have the provider's defaults for its place."
+  }
+}
+
+run "turns_backup_off" {
+  command = plan
+
+  variables {
+    backup = null
+  }
+
+  assert {
+    condition     = length(ha_etcd_backup.this) == 0
+    error_message = "`backup = null` does not turn the snapshots off."
+  }
+}
+
+run "encrypts_snapshots_in_bucket" {
+  command = plan
+
+  variables {
+    recovery_recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"]
+    backup              = { store = "s3" }
+  }
+
+  assert {
+    condition     = ha_etcd_backup.this[0].encryption.recipients == tolist(var.recovery_recipients)
+    error_message = "Snapshots in a bucket are not encrypted to `recovery_recipients`."
+  }
+}
+
+run "declines_encryption_in_bucket" {
+  command = plan
+
+  variables {
+    recovery_recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"]
+    backup              = { store = "s3", encryption = { recipients = [] } }
+  }
+
+  assert {
+    condition     = ha_etcd_backup.this[0].encryption == null
+    error_message = "An empty `backup.encryption.recipients` does not turn the encryption off."
+  }
+}
+
+run "leaves_snapshots_in_directory_unencrypted" {
+  command = plan
+
+  variables {
+    recovery_recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"]
+  }
+
+  assert {
+    condition     = ha_etcd_backup.this[0].encryption == null
+    error_message = "Snapshots in a directory are encrypted by default."
   }
 }
 

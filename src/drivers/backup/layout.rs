@@ -10,7 +10,7 @@ use formats::backup::{
 };
 use formats::service::{AgentService, Hardening};
 use host::{HostName, Hosts};
-use planner::name::{ClusterName, Name};
+use planner::name::{ClusterName, Name, OnDestroy};
 use sha256::Sha256;
 
 use crate::drivers::agent_service::Installation;
@@ -34,7 +34,6 @@ pub enum Destination {
 
 /// Configuration of a backup, and the context of the current run.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct RunConfig {
     /// Name of the backup.
     pub name: ClusterName,
@@ -46,8 +45,8 @@ pub struct RunConfig {
     pub schedule: (String, String),
     /// Destination of the snapshots.
     pub into: Destination,
-    /// True if each host keeps its own snapshot of each slot.
-    pub every_member: bool,
+    /// The user's choice of whether each host keeps its own snapshot of each slot.
+    pub every_member: Option<bool>,
     /// Compression of the snapshots.
     pub compression: Compression,
     /// Retention policy.
@@ -64,6 +63,8 @@ pub struct RunConfig {
     pub on_failure: Vec<String>,
     /// Identity of the resource, as the host records store it.
     pub own: OwnedResource,
+    /// The choice between keeping and deleting the snapshots of a host that leaves.
+    pub on_destroy: OnDestroy,
     /// Hosts whose machines are gone permanently.
     pub lost_hosts: BTreeSet<Name>,
     /// True if the backup already has a Terraform state.
@@ -263,7 +264,7 @@ mod tests {
             cluster: "prod".parse().unwrap(),
             cluster_id: "7".to_owned(),
             schedule: ("0 2 * * *".to_owned(), "UTC".to_owned()),
-            every_member: false,
+            every_member: None,
             into: Destination::Directory("/srv/etcd".to_owned()),
             compression: Compression::Zstd,
             retention: Retention { last: 7, ..Retention::default() },
@@ -273,6 +274,7 @@ mod tests {
             prior_metrics_directory: None,
             on_failure: Vec::new(),
             own,
+            on_destroy: OnDestroy::Keep,
             lost_hosts: BTreeSet::new(),
             is_known: true,
             needs_snapshot: false,
@@ -345,7 +347,8 @@ mod tests {
             session_token: None,
         };
         let bucket = Bucket { name: "b".to_owned(), ..Bucket::default() };
-        let store = ObjectStore { name: "s".to_owned(), bucket, keys: Some(keys) };
+        let store =
+            ObjectStore { name: "s".to_owned(), bucket, keys: Some(keys), has_ambient_keys: false };
         let run_config = RunConfig { into: Destination::Store(Arc::new(store)), ..run_config };
         let all = layout("").files(&run_config).unwrap();
         assert!(!format!("{all:?} {run_config:?}").contains("hunter"));

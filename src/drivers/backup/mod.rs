@@ -17,10 +17,10 @@ use planner::name::Name;
 use planner::trial::{Check, Outcome, Outcomes, Report};
 
 pub(super) use self::checks::health::check;
-pub use self::checks::health::is_on_own_disk;
 pub use self::layout::{Destination, HostLayout, RunConfig};
 pub(super) use self::layout::{SETTINGS, settings_path, unit};
 pub use self::observe::HostObservation;
+pub(super) use self::observe::keeps_own_snapshots;
 pub use self::observe::listing::{Stored, stored, stored_by, stored_in};
 pub(crate) use self::observe::listing::{message, store_on};
 pub use self::perform::upgrade::backups_of;
@@ -117,7 +117,8 @@ impl<'a> Backups<'a> {
             is_requested: self.run_config.needs_drill && !self.is_drilled,
             failed: hosts.keys().filter(has_failed).cloned().collect(),
         };
-        Observed { hosts, former, is_known: self.run_config.is_known, needs_snapshot, drills }
+        let RunConfig { is_known, on_destroy, .. } = self.run_config;
+        Observed { hosts, former, is_known, needs_snapshot, on_destroy, drills }
     }
 
     /// Returns the fleet keys of these hosts. Uses the key of the former host if `is_former` is set or the host has no current entry.

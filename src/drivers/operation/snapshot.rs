@@ -11,7 +11,7 @@ use sha256::{Sha256, hex};
 
 use super::view::View;
 use super::{Cluster, Outcome};
-use crate::drivers::backup::{RunConfig, backups_of, settings_path, store_on};
+use crate::drivers::backup::{RunConfig, backups_of, keeps_own_snapshots, settings_path, store_on};
 use crate::drivers::local_file::{NewFile, replace_file};
 use crate::engine::{Fleet, FleetKey, Run, Stopped, chain};
 
@@ -51,9 +51,11 @@ struct Taken {
     host: Locked,
     settings: Settings,
     manifest: Manifest,
+    /// True if the snapshot is on this host only, and the other hosts keep their own.
+    is_own: bool,
 }
 
-/// Takes a snapshot on the first host that can, and adds it to `outcome`.
+/// Takes a snapshot on the first host that can, and adds it to `outcome`. If each host keeps its own snapshots, the others take one too.
 pub(super) async fn take(
     cluster: &Cluster,
     request: &SnapshotRequest,
@@ -65,7 +67,7 @@ pub(super) async fn take(
     let mut first_failure = None;
     for key in hosts {
         if run.cancelled.is_cancelled() {
-            return Err(Stopped::Cancelled { after: None });
+            return Err(Stopped::Cancelled { after: outcome.steps.last().cloned() });
         }
         let step = format!("take a snapshot on {key}, and verify it");
         run.progress.report(&step);
@@ -79,6 +81,9 @@ pub(super) async fn take(
             }
         };
         outcome.steps.push(step);
+        if outcome.snapshot.is_some() {
+            continue;
+        }
         let snapshot = outcome.snapshot.insert(taken.describe(key.as_str()));
         if let Some(path) = &request.output {
             let step = format!("copy the snapshot to {}", path.display());
@@ -91,6 +96,11 @@ pub(super) async fn take(
             snapshot.file = Some(path.clone());
             outcome.steps.push(step);
         }
+        if !taken.is_own {
+            break;
+        }
+    }
+    if outcome.snapshot.is_some() {
         return Ok(());
     }
     Err(first_failure.unwrap_or_else(|| Stopped::Refused(Box::new(Refusal::NoHostAnswers))))
@@ -132,10 +142,11 @@ async fn take_on(host: Locked, title: &str) -> Result<Taken, HostError> {
     let path = settings_path(title);
     let (settings, _) = Settings::parse(&host.read(&path, 0).await?.content)
         .map_err(|error| failed(&host, format!("read {path}"), chain(&error)))?;
+    let is_own = keeps_own_snapshots(&host, title).await?;
     let manifest = serde_json::from_slice(&host.back_up(&path, false).await?).map_err(|error| {
         failed(&host, "read the manifest of the snapshot".to_owned(), chain(&error))
     })?;
-    Ok(Taken { host, settings, manifest })
+    Ok(Taken { host, settings, manifest, is_own })
 }
 
 fn failed(host: &Locked, call: String, reason: String) -> HostError {
@@ -162,7 +173,7 @@ impl Taken {
 
     /// Copies the stored file. With an object store it takes the uploaded object, which also proves that it can be read.
     async fn copy_to(&self, path: &Path, run: &Run) -> Result<(), HostError> {
-        let Self { host, settings, manifest } = self;
+        let Self { host, settings, manifest, .. } = self;
         let Some(store) = &settings.store else {
             let download =
                 host.download(&format!("{}/{}", settings.directory, manifest.file())).await?;

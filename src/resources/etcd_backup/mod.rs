@@ -80,35 +80,27 @@ fn cluster_change_error(
     })
 }
 
-/// Warns that the store's credentials are temporary, because hosts keep using those from the last apply. Warns only when `store` is
-/// first set or changed.
-fn temporary_keys_warning(
-    prior: Option<&EtcdBackupModel>,
-    planned: &EtcdBackupModel,
-    store: &ObjectStore,
-) -> Option<Diagnostic> {
-    let is_reported = prior.is_some_and(|it| it.store == planned.store);
-    let expires = store.keys.as_ref().is_some_and(|it| it.session_token.is_some());
-    (expires && !is_reported).then(|| {
+/// Returns an error unless the hosts may keep the credentials of the store, which they need between applies.
+fn unfit_keys_error(store: &ObjectStore) -> Option<Diagnostic> {
+    let name = &store.name;
+    let has_token = store.keys.as_ref().is_some_and(|it| it.session_token.is_some());
+    let error = if store.has_ambient_keys {
         let detail = format!(
-            "The credentials of the store {} include a session token. Once they expire, snapshots stay on the hosts until you apply with new credentials.",
-            store.name
+            "The keys of the store {name} come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Every etcd host would keep a copy, and these keys usually allow far more than uploads. Hosts that have keys go on using them."
         );
-        Diagnostic::warning("The object store credentials are temporary", detail)
-            .at(Path::root("store"))
-            .hint("Use long-lived credentials, or set `instance_role = true` if the hosts have an instance role.")
-    })
-}
-
-/// Returns the warning that snapshots in a directory are lost with the hosts.
-pub(crate) fn local_only_warning(directory: &str, every_member: bool) -> Diagnostic {
-    let detail = format!("{directory} is on the hosts of the cluster, and is lost with them.");
-    let hint = if every_member {
-        "Copy the snapshots elsewhere."
+        Diagnostic::error("The backup needs keys of its own", detail)
+    } else if has_token {
+        let detail = format!(
+            "The store {name} has a `session_token`. The hosts would stop uploading snapshots when it expires."
+        );
+        Diagnostic::error("The backup needs keys that do not expire", detail)
     } else {
-        "Mount the directory from another machine. Or copy the snapshots elsewhere, and set `every_member = true`, so that no host has the only copy."
+        return None;
     };
-    Diagnostic::warning("Snapshots are stored on the hosts of the cluster only", detail)
-        .at(Path::root("directory"))
-        .hint(hint)
+    let hint = format!(
+        "Create keys that can use only this bucket, and set them in `object_stores.{name}.s3` of the provider block, without a `session_token`:\n\n  \
+         access_key = var.backup_access_key\n  secret_key = var.backup_secret_key\n\n\
+         If the hosts have an IAM instance role, set `instance_role = true` there instead."
+    );
+    Some(error.at(Path::root("store")).hint(&hint))
 }

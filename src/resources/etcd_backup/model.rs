@@ -5,20 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use planner::health::{About, Findings};
 use planner::name::{ClusterName, DirPath};
 use tfplugin::model;
-use tfplugin::model::Timeouts;
+use tfplugin::model::{Timeouts, Typed as _};
 use tfplugin::value::{Datum, Set, Value};
 
 use crate::attributes::etcd_access::{EtcdAccessHostModel, EtcdAccessModel};
 use crate::attributes::hosts::is_one_machine;
 use crate::lifecycle::host_resource::instances::replaces_etcd_machine;
 
+const DEFAULT_DIRECTORY: &str = "/srv/etcd";
+
 model! {
     /// Snapshots of an etcd cluster, which its hosts take on a schedule, whether or not Terraform is running.
     ///
-    /// A service on each host waits until a snapshot is due. The leader's host takes the snapshot. The other hosts check after a grace
-    /// period, and one of them takes the snapshot if it is missing. With `every_member`, each host takes its own. A snapshot counts as
-    /// verified if its digest is correct, its pages are consistent, and it contains every change that a quorum had when the snapshot
-    /// began. Its manifest is then written next to it. Existing snapshots are never overwritten.
+    /// A service on each host waits until a snapshot is due. By default, each host then takes its own, one after another. With a `store`
+    /// or a network share, the leader's host takes the snapshot, and another host does so if it is missing after a grace period. A
+    /// snapshot counts as verified if its digest is correct, its pages are consistent, and it contains every change that a quorum had
+    /// when the snapshot began. Its manifest is then written next to it. Existing snapshots are never overwritten.
     ///
     /// The apply that creates the backup takes the first snapshot, so that it reports any problems. Another snapshot is taken after a
     /// restore, and when hosts are removed or may have been replaced. If snapshots are overdue, the plan shows that and the apply takes
@@ -40,22 +42,25 @@ model! {
         /// Schedule as five cron fields (minute, hour, day of month, month, day of week), or `@hourly`, `@daily`, `@weekly`, `@monthly`
         /// or `@yearly`. When clocks go forward, a skipped time is moved by the same amount. When they go back, a repeated time counts
         /// once.
-        schedule: Value<String> = required().changes_online(),
+        schedule: Value<String> = optional().default("0 * * * *").changes_online(),
         /// Time zone of `schedule`, by its IANA name, such as `Europe/Berlin`.
         time_zone: Value<String> = optional().default("UTC").changes_online(),
-        /// Name of a store in the provider's `object_stores`. Set either this or `directory`. Hosts keep the store's credentials in a
-        /// file that only root can read. A store that is shared with others needs its own `prefix`.
+        /// Name of a store in the provider's `object_stores`. It cannot be combined with `directory`. The store must have
+        /// `access_key` and `secret_key`, which hosts keep in a file that only root can read, or `instance_role`. A store that is shared
+        /// with others needs its own `prefix`.
         store: Value<String> = optional().changes_online(),
         /// Absolute path of a directory on the hosts of the cluster. Snapshots in it are lost with the hosts, so copy them elsewhere or
-        /// mount the directory from another machine, such as by NFS or SMB.
+        /// mount the directory from another machine, such as by NFS or SMB. Default: `/srv/etcd`, unless `store` is set.
         directory: Value<String> = optional().changes_online().check(text("an absolute path of letters, digits, `-`, `_`, `.` and `/`", |it| it.parse::<DirPath>().is_ok())),
         /// Lets every member take each scheduled snapshot, one after another, and keep it in its own `directory`. The snapshots then
-        /// survive the loss of any host. Default: `false`, with which the leader's host may have all of them.
+        /// survive the loss of any host. With `false`, the leader's host may have all of them. Default: `true`, unless there is a `store`
+        /// or the directory is on a network share.
         every_member: Value<bool> = optional().changes_online(),
         /// Retention rules. A snapshot is kept if at least one rule selects it. With `directory`, the rules apply to each host. With
         /// `store`, they apply to the store, and separately to the snapshots that wait for upload on a host. No snapshot is deleted
-        /// before a newer one is verified, and the three newest verified snapshots are never deleted.
-        retention: Value<RetentionModel> = required().changes_online(),
+        /// before a newer one is verified, and the three newest verified snapshots are never deleted. On a disk that is short of space,
+        /// a new snapshot replaces an old one sooner.
+        retention: Value<RetentionModel> = optional().default(default_retention()).changes_online(),
         /// Compression of the snapshots: `zstd` or `none`.
         compression: Value<String> = optional().default("zstd").changes_online().check(one_of(&["zstd", "none"])),
         /// Encryption of the snapshots with [age](https://age-encryption.org). The hosts get only public keys. Setting, changing or
@@ -74,7 +79,8 @@ model! {
         on_failure: Value<OnFailureModel> = optional().changes_online(),
         /// Arbitrary values. Any change takes one snapshot during the apply.
         triggers: Value<BTreeMap<String, String>> = optional().default(Datum::Map(BTreeMap::new())).changes("takes one snapshot"),
-        /// Effect of a destroy on the snapshots: `keep` leaves them, and `purge` deletes them from the hosts and the store.
+        /// Effect of a destroy on the snapshots: `keep` leaves them, and `purge` deletes them from the hosts and the store. With `purge`, a
+        /// host that leaves the cluster also deletes its own snapshots, if every member keeps its own.
         on_destroy: Value<String> = optional().default("keep").records_change().check(one_of(&["keep", "purge"])),
         /// Hosts whose machines are gone permanently, by their keys in `cluster.hosts`. A destroy does not wait for them.
         lost_hosts: Value<BTreeSet<String>> = optional().default(Datum::Set(Set(Vec::new()))).records_change(),
@@ -132,6 +138,20 @@ model! {
     }
 }
 
+/// Returns a day of hourly snapshots and a week of daily ones.
+fn default_retention() -> Datum {
+    let (last, daily) = (Value::Known(24), Value::Known(7));
+    Value::Known(RetentionModel { last, daily, ..RetentionModel::default() }).encode()
+}
+
+/// Returns `directory`, with its default if there is no store.
+pub(super) fn directory(model: &EtcdBackupModel) -> Value<String> {
+    if model.directory.is_null() && model.store.is_null() {
+        return DEFAULT_DIRECTORY.into();
+    }
+    model.directory.clone()
+}
+
 /// Returns the hosts of the cluster, or nothing while they are unknown.
 pub(super) fn hosts(
     model: &EtcdBackupModel,
@@ -166,7 +186,7 @@ pub(super) fn needs_snapshot(
 ) -> bool {
     before.is_none_or(|before| {
         before.triggers != planned.triggers
-            || before.directory != planned.directory
+            || directory(before) != directory(planned)
             || before.store != planned.store
             || before.encryption != planned.encryption
             || generation(before) != generation(planned)

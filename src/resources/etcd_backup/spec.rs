@@ -11,7 +11,7 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::model::{EtcdBackupModel, RetentionModel, needs_drill, needs_snapshot};
+use super::model::{EtcdBackupModel, RetentionModel, directory, needs_drill, needs_snapshot};
 use crate::attributes::recipient::parse_recipient;
 use crate::drivers::OwnedResource;
 use crate::drivers::backup::{Destination, KIND, RunConfig};
@@ -36,20 +36,12 @@ pub(super) fn check(model: &EtcdBackupModel) -> Diagnostics {
         let summary = format!("Invalid `{name}`");
         found.push(Diagnostic::error(summary, &error).at(Path::root(name)));
     }
-    match (&model.store, &model.directory) {
-        (Value::Null, Value::Null) => {
-            let detail = "Neither `store` nor `directory` is set.";
-            let error = Diagnostic::error("No destination for snapshots", detail);
-            found.push(error.hint("Set one of them."));
-        }
-        (Value::Known(_), Value::Known(_)) => {
-            let detail = "`store` and `directory` are both set.";
-            let error = Diagnostic::error("Two destinations for snapshots", detail);
-            let hint =
-                "Set only one of them. To use both destinations, create a second `ha_etcd_backup`.";
-            found.push(error.at(Path::root("directory")).hint(hint));
-        }
-        _ => {}
+    if model.store.is_known() && model.directory.is_known() {
+        let detail = "`store` and `directory` are both set.";
+        let error = Diagnostic::error("Two destinations for snapshots", detail);
+        let hint =
+            "Set only one of them. To use both destinations, create a second `ha_etcd_backup`.";
+        found.push(error.at(Path::root("directory")).hint(hint));
     }
     if model.every_member == Value::Known(true) && model.store.known().is_some() {
         let detail = "`every_member` and `store` are both set. The loss of a host does not affect the snapshots in a store.";
@@ -134,7 +126,7 @@ pub(super) fn run_config(
     let zone = text(&model.time_zone, "time_zone")?;
     let into = match known(&model.store, &Path::default(), "store")? {
         Some(store) => Destination::Store(client.object_store(store, &Path::root("store"))?),
-        None => Destination::Directory(text(&model.directory, "directory")?),
+        None => Destination::Directory(text(&directory(model), "directory")?),
     };
     let title = RunConfig::called(cluster_name, &name);
     let keys = field(&model.encryption, ("encryption", "recipients"), |it| &it.recipients)?;
@@ -148,7 +140,7 @@ pub(super) fn run_config(
         cluster_id: cluster_id.clone(),
         schedule: (schedule, zone),
         into,
-        every_member: model.every_member == Value::Known(true),
+        every_member: known(&model.every_member, &Path::default(), "every_member")?.copied(),
         compression: match model.compression.known().map(String::as_str) {
             Some("none") => Compression::None,
             _ => Compression::Zstd,
@@ -160,6 +152,7 @@ pub(super) fn run_config(
         prior_metrics_directory: before.and_then(|it| it.metrics_directory.known()).cloned(),
         on_failure: command.cloned().unwrap_or_default(),
         own: OwnedResource::new(KIND, &title, id, is_new, applied(model)),
+        on_destroy: leave(model).on_destroy,
         lost_hosts: lost_hosts(model),
         is_known: !is_new,
         needs_snapshot: needs_snapshot(before, model, findings),

@@ -261,7 +261,6 @@ pub(super) async fn of_backups() -> Vec<String> {
     let rows = [
         (None, json!({})),
         (None, json!({"schedule": "@reboot"})),
-        (None, json!({"directory": null})),
         (None, json!({"store": "backups"})),
         (None, json!({"store": "backups", "directory": null, "every_member": true})),
         (None, json!({"retention": {}})),
@@ -274,7 +273,7 @@ pub(super) async fn of_backups() -> Vec<String> {
     for (prior, edit) in rows {
         found.extend(etcd_backup::tests::plan_of(prior.as_ref(), &edit).await);
     }
-    found.push(etcd_backup::tests::expiring_keys());
+    found.extend(etcd_backup::tests::unfit_keys());
     let (mut nameless, mut portless) = (applied(&json!({}), &[]).0, applied(&json!({}), &[]).0);
     nameless.name = Value::Null;
     if let Value::Known(cluster) = &mut portless.cluster {

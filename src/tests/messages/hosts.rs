@@ -128,6 +128,7 @@ pub(super) fn stops() -> Vec<String> {
 pub(super) fn destroy_warnings() -> Vec<String> {
     let lost = || "etcd-2".parse().unwrap();
     let backup = backup::Observed {
+        on_destroy: planner::name::OnDestroy::Keep,
         hosts: BTreeMap::from([(lost(), None)]),
         former: BTreeMap::new(),
         is_known: true,

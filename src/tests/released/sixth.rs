@@ -40,7 +40,7 @@ fn keeps_checks_of_trials() {
 fn keeps_backup_on_every_member_and_its_fingerprint() {
     let text = SIXTH.text("hosts/a/etc/etcd-backup/store_nightly.json");
     let (settings, _) = Settings::parse(text.as_bytes()).unwrap();
-    assert!(settings.every_member);
+    assert_eq!(settings.every_member, Some(true));
     assert_eq!(settings.print().unwrap(), text);
 
     // With another fingerprint, each host would take its settings for superseded ones.

@@ -20,6 +20,11 @@ pub const BUCKET: &str = "backups";
 pub const ACCESS: &str = "hunter2-access-of-the-store";
 pub const SECRET: &str = "hunter2-secret-of-the-store";
 
+/// Sets the keys in the provider block of [`Gateway::provider`] for one run of the engine.
+pub fn give_keys(command: &mut Command, secret: &str) {
+    command.env("TF_VAR_access_key", ACCESS).env("TF_VAR_secret_key", secret);
+}
+
 pub struct Gateway {
     program: PathBuf,
     dir: PathBuf,
@@ -112,11 +117,19 @@ impl Gateway {
         self.left.store(i64::MAX, Ordering::SeqCst);
     }
 
-    /// Returns the store's settings for the provider block.
-    pub fn settings(&self) -> String {
+    /// Returns a provider block with this store as `s`, and with the binaries in `programs`. [`give_keys`] sets its keys.
+    pub fn provider(&self, programs: &Path) -> String {
+        let variable = |name: &str| {
+            format!("variable \"{name}\" {{\n  default = null\n  ephemeral = true\n}}\n")
+        };
         format!(
-            "s3 = {{ bucket = \"{BUCKET}\", endpoint = \"https://{}\", path_style = true, prefix = \"etcd/\", \
-             ca_certificate = file(\"{}\") }}",
+            "terraform {{\n  required_providers {{\n    ha = {{ source = \"terraform-ha/ha\" }}\n  }}\n}}\n{}{}\
+             provider \"ha\" {{\n  artifacts = {{ directory = \"{}\" }}\n  object_stores = {{ s = {{ s3 = {{\n\
+             bucket = \"{BUCKET}\"\nendpoint = \"https://{}\"\npath_style = true\nprefix = \"etcd/\"\n\
+             ca_certificate = file(\"{}\")\naccess_key = var.access_key\nsecret_key = var.secret_key\n}} }} }}\n}}\n",
+            variable("access_key"),
+            variable("secret_key"),
+            programs.display(),
             self.front,
             self.certificate.display()
         )

@@ -48,7 +48,7 @@ module "control_plane" {
 "#;
 
 /// The maximum number of lines in the first plan of [`THREE_HOSTS`], so that the plan cannot grow unnoticed.
-const MAX_LINES: usize = 570;
+const MAX_LINES: usize = 580;
 
 /// Returns true if HAProxy is installed. Otherwise prints a notice, or fails in CI.
 pub(super) fn has_haproxy() -> bool {

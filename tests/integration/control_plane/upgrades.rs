@@ -189,8 +189,8 @@ mod soak {
         let [old_minor, new_minor] = [KUBERNETES_PREVIOUS_MINOR, KUBERNETES_NEWEST].map(minor);
         let [old_number, new_number] = [old_minor, new_minor].map(|it| it.trim_start_matches("1."));
         let emulated = &*format!("emulated_version = {old_minor:?}");
-        let Some(mut it) = Cluster::start(Engine::Terraform, old, "") else { return };
-        configure(&it.on, NEWEST, "");
+        let Some(mut it) = Cluster::start(Engine::Terraform, old, "backup = null") else { return };
+        configure(&it.on, NEWEST, "backup = null");
         it.on
             .plan()
             .prints(&format!("It is safer to set `{emulated}`"))

@@ -16,6 +16,7 @@ use crate::engines::for_each_engine;
 for_each_engine! {
     with Local::new;
     takes_verifies_and_expires_snapshots: terraform in test, tofu in soak;
+    purges_snapshots_of_leaving_host: terraform in ci;
     destroys_without_lost_host: terraform in ci, tofu in soak;
     one_host_takes_each_slot_and_another_when_it_is_down: terraform in soak;
     keeps_snapshots_on_every_member: terraform in soak;
@@ -60,10 +61,12 @@ fn takes_verifies_and_expires_snapshots(on: &Local) {
     // With a yearly schedule, only applies take snapshots.
     let yearly = "0 0 1 1 *";
     spec(on, yearly, "retention = { last = 3 }");
-    on.apply().prints("Snapshots are stored on the hosts of the cluster only");
+    on.apply().prints("take a snapshot on a, b, c");
     on.plan_is_empty();
+    on.subcommand(&["status"]).succeeds().prints("the snapshots are only on the hosts");
     let all = manifests(on);
-    let [(manifest, data)] = &all[..] else { panic!("{all:?}") };
+    assert_eq!(all.iter().map(|it| it.0["member"].clone()).collect::<Vec<_>>(), ABC);
+    let (manifest, data) = &all[2];
     let bytes = fs::read(data).unwrap();
     let digest = Sha256::digest(&bytes);
     let hex = digest.iter().fold(String::new(), |text, it| format!("{text}{it:02x}"));
@@ -81,7 +84,7 @@ fn takes_verifies_and_expires_snapshots(on: &Local) {
         on.plan().prints("take a snapshot on a");
         on.apply();
     }
-    assert_eq!(manifests(on).len(), 3);
+    assert_eq!(manifests(on).len(), 3 * ABC.len());
 
     // etcdutl confirms the revision in the manifest.
     let (manifest, data) = manifests(on).pop().unwrap();
@@ -114,7 +117,7 @@ fn takes_verifies_and_expires_snapshots(on: &Local) {
     on.apply();
     on.plan_is_empty();
     assert!(!damaged.exists());
-    assert_eq!(manifests(on).len(), 3);
+    assert_eq!(manifests(on).len(), 3 * ABC.len());
 
     // The backup is removed from the state and imported again.
     let id = on.stored_of("ha_etcd_backup", "this").unwrap()["attributes"]["id"].clone();
@@ -129,11 +132,24 @@ fn takes_verifies_and_expires_snapshots(on: &Local) {
     assert_eq!(on.stored_of("ha_etcd_backup", "this").unwrap()["attributes"]["id"], id);
 
     on.destroy();
-    assert_eq!(manifests(on).len(), 3);
+    assert_eq!(manifests(on).len(), 3 * ABC.len());
     for node in ABC {
         assert!(on.processes(node, "ha-agent").is_empty(), "{node}");
         assert!(!on.root(node).join("etc/etcd-backup/prod_x.json").exists(), "{node}");
     }
+}
+
+fn purges_snapshots_of_leaving_host(on: &Local) {
+    spec(on, "0 0 1 1 *", "on_destroy = \"purge\"");
+    on.apply();
+    let members: String = ["a", "b", "d"].iter().map(|it| on.element(it, on.address(it))).collect();
+    let cluster =
+        format!("resource \"ha_etcd_cluster\" \"this\" {{\nmembers = {{\n{members}}}\n}}\n");
+    fs::write(on.path("override.tf"), cluster).unwrap();
+    on.apply().prints("remove the backup service from c and delete the snapshots there");
+    let members: Vec<_> = manifests(on).into_iter().map(|it| it.0["member"].clone()).collect();
+    assert_eq!(members, ["a", "b", "a", "b", "d"]);
+    assert_eq!(fs::read_dir(on.root("c").join("srv/etcd")).unwrap().count(), 0);
 }
 
 fn destroys_without_lost_host(on: &Local) {
@@ -171,7 +187,11 @@ fn destroys_without_lost_host(on: &Local) {
 }
 
 fn one_host_takes_each_slot_and_another_when_it_is_down(on: &Local) {
-    spec(on, "* * * * *", "retention = { last = 9 }\n  on_destroy = \"purge\"");
+    spec(
+        on,
+        "* * * * *",
+        "retention = { last = 9 }\n  every_member = false\n  on_destroy = \"purge\"",
+    );
     on.apply();
     let scheduled = || -> Vec<(i64, String)> {
         let all = manifests(on).into_iter();
@@ -208,12 +228,13 @@ fn one_host_takes_each_slot_and_another_when_it_is_down(on: &Local) {
 
 fn keeps_snapshots_on_every_member(on: &Local) {
     let advice = "each snapshot is on the disk of only one host";
-    spec(on, "0 0 1 1 *", "retention = { last = 9 }");
-    on.apply().prints("set `every_member = true`");
+    spec(on, "0 0 1 1 *", "retention = { last = 9 }\n  every_member = false");
+    on.apply();
+    assert_eq!(manifests(on).len(), 1);
     on.subcommand(&["status"]).succeeds().prints(advice);
 
     on.etcdctl("a", &["put", "fruit", "apple"]);
-    spec(on, "* * * * *", "retention = { last = 9 }\n  every_member = true");
+    spec(on, "* * * * *", "retention = { last = 9 }");
     on.apply_until_clean();
     on.subcommand(&["status"]).succeeds().never_prints(advice);
     let of_one_slot = wait_for("a slot with a snapshot of each member", || {

@@ -74,7 +74,7 @@ mod ci {
         let back_up = |trigger: u8| {
             let backup = format!(
                 "resource \"ha_etcd_backup\" \"this\" {{\n  name = \"x\"\n  cluster = ha_etcd_cluster.this.access\n  \
-                 schedule = \"0 0 1 1 *\"\n  directory = \"/srv/etcd\"\n  retention = {{ last = 3 }}\n  triggers = {{ it = {trigger} }}\n}}\n"
+                 schedule = \"0 0 1 1 *\"\n  directory = \"/srv/etcd\"\n  retention = {{ last = 3 }}\n  every_member = false\n  triggers = {{ it = {trigger} }}\n}}\n"
             );
             fs::write(on.path("backup.tf"), backup).unwrap();
             // A refresh would plan the repair of the member.

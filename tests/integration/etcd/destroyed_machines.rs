@@ -58,6 +58,7 @@ resource "ha_etcd_backup" "this" {{
   cluster   = ha_etcd_cluster.this.access
   schedule  = "0 0 1 1 *"
   directory = "/srv/etcd"
+  every_member = false
   retention = {{ last = 9 }}
   triggers  = {{ now = file("trigger") }}
 }}

@@ -70,7 +70,7 @@ fn cleans_up_after_interrupt(on: &Local) {
     on.plan()
         .prints("b: an interrupted apply left this host partly set up")
         .prints("remove the learner b")
-        .prints("stop etcd on b permanently and rename its data to `*.aside-*`");
+        .prints("stop etcd on b permanently and delete its data");
     on.spec(&["a"], OTHER);
     on.apply_until_clean();
     assert_eq!(on.etcdctl("a", &["member", "list"]).lines().count(), 1);

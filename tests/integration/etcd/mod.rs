@@ -26,6 +26,7 @@ mod restores;
 mod saved_plans;
 mod scenario;
 mod shares;
+mod small_disks;
 mod snapshots;
 mod space;
 mod stored_restores;

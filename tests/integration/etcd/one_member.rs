@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use formats::backup::{Activity, Manifest, activity_path, object};
 use harness::binaries::binaries;
 use harness::engine::Engine;
-use harness::gateway::{ACCESS, Gateway, SECRET};
+use harness::gateway::{Gateway, SECRET, give_keys};
 use harness::local_etcd::Local;
 use harness::run::Run;
 
 /// The guide whose commands the tests run.
 pub(crate) const GUIDE: &str = include_str!("../../../docs/guides/disaster-recovery.md");
 /// The path of a snapshot in the guide's examples, without its extension.
-pub(crate) const EXAMPLE: &str = "/safe/place/prod.nightly.20261129T020000Z";
+pub(crate) const EXAMPLE: &str = "/safe/place/prod.backup.20261129T020000Z";
 
 /// The member `a` of the cluster `prod`, and the object store `s`.
 pub(crate) struct OneMember {
@@ -29,12 +29,7 @@ impl OneMember {
     pub(crate) fn new(version: &'static str) -> Option<Self> {
         let (on, programs) = (Local::new(Engine::Terraform)?, binaries("etcd", version)?);
         let store = Gateway::new(&on)?;
-        on.provider(&format!(
-            "terraform {{\n  required_providers {{\n    ha = {{ source = \"terraform-ha/ha\" }}\n  }}\n}}\n\
-             provider \"ha\" {{\n  artifacts = {{ directory = \"{}\" }}\n  object_stores = {{ s = {{ {} }} }}\n}}\n",
-            programs.display(),
-            store.settings()
-        ));
+        on.provider(&store.provider(&programs));
         Some(Self { store, on, programs, version })
     }
 
@@ -59,7 +54,7 @@ impl OneMember {
     /// Runs the engine with the store's access keys, and with an age identity if one is given.
     pub(crate) fn run(&self, arguments: &[&str], identity: Option<&str>) -> Run {
         let mut command = self.on.command(arguments);
-        command.env("AWS_ACCESS_KEY_ID", ACCESS).env("AWS_SECRET_ACCESS_KEY", SECRET);
+        give_keys(&mut command, SECRET);
         command.envs(identity.map(|it| ("HA_RECOVERY_IDENTITY", it)));
         self.on.output(&arguments.join(" "), command)
     }

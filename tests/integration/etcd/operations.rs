@@ -45,7 +45,10 @@ mod ci {
 
         let copy = on.path("copy.db.zst");
         let line = format!("snapshot --json --output {}", copy.display());
-        let snapshot = operate(on, &line).succeeds().json()["snapshot"].clone();
+        let outcome = operate(on, &line).succeeds().json();
+        let steps = outcome["steps"].to_string();
+        assert_eq!(steps.matches("take a snapshot on").count(), 3, "{steps}");
+        let snapshot = &outcome["snapshot"];
         assert_eq!(snapshot["size"], fs::metadata(&copy).unwrap().len(), "{snapshot}");
         operate(on, &line).exits_with(2).prints("is not overwritten");
 

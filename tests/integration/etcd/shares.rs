@@ -73,7 +73,7 @@ mod ci {
         };
         spec(on, YEARLY, &more(0));
         on.apply();
-        on.subcommand(&["status"]).succeeds().never_prints("only one host");
+        on.subcommand(&["status"]).succeeds().never_prints("advice");
 
         // Another host is writing the first of these files, and its lock does not show here.
         let directory = on.path("nas/etcd");

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use harness::gateway::{ACCESS, files};
+use harness::gateway::files;
 use harness::local_etcd::Local;
 use rustix::process::Pid;
 use serde_json::Value;
@@ -115,7 +115,7 @@ fn refuses_mismatch(backed: &Backed, on: &Local) {
     let name = newer["name"].as_str().unwrap();
     wanted(name);
     backed
-        .run_as(ACCESS, "hunter2-of-nobody", &["apply", "-auto-approve"])
+        .run_as("hunter2-of-nobody", &["apply", "-auto-approve"])
         .fails()
         .prints("status 403 Forbidden, SignatureDoesNotMatch")
         .never_prints("hunter2-of-nobody");

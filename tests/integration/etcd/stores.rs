@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
+use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -10,7 +11,7 @@ use std::process::Stdio;
 use agent_api::FetchBackupRequest;
 use harness::agent_client::Agent;
 use harness::engine::Engine;
-use harness::gateway::{ACCESS, Gateway, SECRET, files};
+use harness::gateway::{ACCESS, Gateway, SECRET, files, give_keys};
 use harness::local_etcd::Local;
 use harness::run::Run;
 use harness::versions::ETCD;
@@ -24,6 +25,7 @@ use crate::etcd::backups::{ABC, is_backup, wait_for};
 for_each_engine! {
     with Local::new;
     uploads_snapshots: terraform in ci, tofu in soak;
+    stores_no_keys_of_environment: terraform in ci;
     keeps_snapshots_until_store_returns: terraform in soak;
     uploads_each_slot_once: terraform in soak;
 }
@@ -46,12 +48,7 @@ pub(crate) struct Backed<'a> {
 impl<'a> Backed<'a> {
     pub(crate) fn new(on: &'a Local) -> Option<Self> {
         let store = Gateway::new(on)?;
-        on.provider(&format!(
-            "terraform {{\n  required_providers {{\n    ha = {{ source = \"terraform-ha/ha\" }}\n  }}\n}}\n\
-             provider \"ha\" {{\n  artifacts = {{ directory = \"{}\" }}\n  object_stores = {{ s = {{ {} }} }}\n}}\n",
-            on.programs.display(),
-            store.settings()
-        ));
+        on.provider(&store.provider(&on.programs));
         Some(Self { on, store })
     }
 
@@ -74,16 +71,16 @@ impl<'a> Backed<'a> {
         ));
     }
 
-    /// Runs the engine with these access keys in the environment, and with trace logging to `trace.log`.
-    pub(crate) fn run_as(&self, access: &str, secret: &str, arguments: &[&str]) -> Run {
+    /// Runs the engine with this secret key for the store, and with trace logging to `trace.log`.
+    pub(crate) fn run_as(&self, secret: &str, arguments: &[&str]) -> Run {
         let mut command = self.on.command(arguments);
-        command.env("AWS_ACCESS_KEY_ID", access).env("AWS_SECRET_ACCESS_KEY", secret);
+        give_keys(&mut command, secret);
         command.env("TF_LOG", "TRACE").env("TF_LOG_PATH", self.on.path("trace.log"));
         self.on.output(&arguments.join(" "), command)
     }
 
     pub(crate) fn run(&self, arguments: &[&str]) -> Run {
-        self.run_as(ACCESS, SECRET, arguments)
+        self.run_as(SECRET, arguments)
     }
 
     #[track_caller]
@@ -131,24 +128,6 @@ impl<'a> Backed<'a> {
     pub(crate) fn trigger(&self, number: u32) {
         let more = format!("retention = {{ last = 3 }}\n  triggers = {{ it = \"{number}\" }}");
         self.spec(YEARLY, &more);
-    }
-
-    /// Writes this many MiB of incompressible data to etcd.
-    fn fill(&self, mib: u32) {
-        for key in 0..mib {
-            let value: Vec<u8> = (0..32_768_u32)
-                .flat_map(|it| Sha256::digest([key, it].map(u32::to_be_bytes).as_flattened()))
-                .collect();
-            let mut child = self
-                .on
-                .command_of("a", &["put", &format!("big{key}")])
-                .stdin(Stdio::piped())
-                .stdout(Stdio::null())
-                .spawn()
-                .unwrap();
-            child.stdin.take().unwrap().write_all(&value).unwrap();
-            assert!(child.wait().unwrap().success());
-        }
     }
 
     /// Asserts that another host downloads a snapshot unchanged, and rejects one that was damaged in the store.
@@ -208,6 +187,52 @@ impl<'a> Backed<'a> {
             assert!(!(text + &line).contains(SECRET), "{line}");
         }
     }
+}
+
+/// Writes one MiB of incompressible data to etcd for each of these keys.
+pub(crate) fn fill(on: &Local, keys: Range<u32>) {
+    for key in keys {
+        let value: Vec<u8> = (0..32_768_u32)
+            .flat_map(|it| Sha256::digest([key, it].map(u32::to_be_bytes).as_flattened()))
+            .collect();
+        let mut child = on
+            .command_of("a", &["put", &format!("big{key}")])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
+        child.stdin.take().unwrap().write_all(&value).unwrap();
+        assert!(child.wait().unwrap().success());
+    }
+}
+
+fn stores_no_keys_of_environment(on: &Local) {
+    let Some(backed) = Backed::new(on) else { return };
+    let apply_with_environment = |secret: &str| {
+        let mut command = on.command(&["apply", "-auto-approve"]);
+        command.env("AWS_ACCESS_KEY_ID", ACCESS).env("AWS_SECRET_ACCESS_KEY", secret);
+        on.output("apply", command)
+    };
+    backed.spec(YEARLY, "retention = { last = 3 }");
+    backed.apply();
+    on.etcdctl("a", &["put", "fruit", "apple"]);
+
+    // The hosts go on with the keys that they have.
+    apply_with_environment("hunter2-of-a-colleague")
+        .fails()
+        .prints("The backup needs keys of its own")
+        .prints("access_key = var.backup_access_key");
+    on.subcommand(&["snapshot", "--yes"]).succeeds();
+    assert_eq!(backed.stored().len(), 2);
+
+    // A restore may use the environment, because it stores nothing.
+    on.etcdctl("a", &["put", "fruit", "pear"]);
+    let restore = r#"restore = { generation = 1, store = "s", discard_current_data = true }"#;
+    on.spec(&ABC, &format!("deletion_protection = false\non_destroy = \"purge\"\n{restore}"));
+    apply_with_environment(SECRET).succeeds();
+    assert_eq!(on.etcdctl("b", &["get", "fruit", "--print-value-only"]), "apple");
+    assert!(ABC.iter().all(|node| !on.root(node).join(KEYS).exists()));
+    backed.keeps_its_secrets();
 }
 
 fn uploads_snapshots(on: &Local) {
@@ -285,7 +310,7 @@ fn keeps_snapshots_until_store_returns(on: &Local) {
     // With a wrong key the apply fails, but the snapshot stays on the host.
     backed.spec(YEARLY, "retention = { last = 3 }");
     backed
-        .run_as(ACCESS, "hunter2-of-nobody", &["apply", "-auto-approve"])
+        .run_as("hunter2-of-nobody", &["apply", "-auto-approve"])
         .fails()
         .prints("status 403 Forbidden, SignatureDoesNotMatch")
         .never_prints("hunter2-of-nobody");
@@ -296,7 +321,7 @@ fn keeps_snapshots_until_store_returns(on: &Local) {
     assert!(backed.waiting("a").is_empty());
 
     // The connection breaks during an upload. The snapshot is large enough to be uploaded in two parts.
-    backed.fill(7);
+    fill(on, 0..7);
     backed.store.cut_after(6 << 20);
     backed.trigger(1);
     backed.apply_fails().prints("to the bucket backups");
@@ -404,7 +429,7 @@ mod soak {
         // Schedule no snapshot until the database is filled.
         backed.spec(YEARLY, "retention = { last = 3 }");
         backed.apply();
-        backed.fill(LARGE_DATABASE_MIB);
+        fill(&on, 0..LARGE_DATABASE_MIB);
         backed.spec("* * * * *", "retention = { last = 3 }");
         backed.apply();
         let slot = || backed.stored().into_iter().find(|snapshot| snapshot.0["slot"].is_i64());

@@ -9,7 +9,7 @@ use harness::lab::cluster::Cluster;
 
 const GUIDE: &str = include_str!("../../../docs/guides/disaster-recovery.md");
 /// The snapshot name in the guide's examples.
-const NAME: &str = "prod.nightly.20261129T020000Z";
+const NAME: &str = "prod.backup.20261129T020000Z";
 const ALL: [usize; 3] = [0, 1, 2];
 
 struct Reader {

@@ -52,7 +52,7 @@ mod soak {
             (0 < count_lines(&on, 0, "etcd-backup-prod_x", "passed in")).then_some(())
         });
 
-        on.lab.ssh(0, "printf damage | dd of=$(ls /srv/etcd/*.zst) bs=1 seek=99 conv=notrunc");
+        on.lab.ssh(0, "for file in /srv/etcd/*.zst; do printf damage | dd of=$file bs=1 seek=99 conv=notrunc; done");
         until_within(LIMIT, "`on_failure` runs", || {
             let pages = fs::read_to_string(on.lab.hosts[0].root().join("root/pages"));
             pages.ok().filter(|it| it.contains("restore drill failed on a"))

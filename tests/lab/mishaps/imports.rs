@@ -5,7 +5,7 @@ use std::fs;
 use harness::engine::Engine;
 use harness::guide::blocks;
 use harness::lab::Lab;
-use harness::lab::stacked::{BACKUP, Stacked};
+use harness::lab::stacked::Stacked;
 
 use super::{configure, worker};
 
@@ -74,17 +74,17 @@ fn imports_into_module() {
     let Some(lab) = Lab::with_hosts(2) else { return };
     let on = Stacked::on(lab, Engine::Terraform);
     configure(&on, "");
-    imports_in_any_order(&on, 3);
+    imports_in_any_order(&on, 4);
 }
 
 mod soak {
     use super::*;
 
     #[test]
-    fn imports_into_module_with_nodes_and_backup() {
+    fn imports_into_module_with_nodes() {
         for engine in [Engine::Terraform, Engine::Tofu] {
             let Some(on) = &Stacked::with_nodes(engine, 3) else { return };
-            configure(on, &format!("{BACKUP}\n{}", worker(on)));
+            configure(on, &worker(on));
             imports_in_any_order(on, 5);
         }
     }

@@ -61,7 +61,7 @@ mod soak {
     #[test]
     fn removes_unfinished_create_of_each_type() {
         let Some(on) = &Stacked::with_nodes(Engine::Tofu, 3) else { return };
-        configure(on, "");
+        configure(on, "backup = null");
         let preinstall = "-target=module.control_plane.ha_preinstall.control_plane";
         on.at.run(&["apply", "-auto-approve", preinstall]).succeeds();
         kill_apply_at(on, "start the initial members");
@@ -82,7 +82,7 @@ mod soak {
         kill_apply_at(on, "write the backup settings");
         abandon(on, "backup", &[]);
         kill_apply_at(on, "write the backup settings");
-        configure(on, &worker(on));
+        configure(on, &format!("backup = null\n{}", worker(on)));
         kill_apply_at(on, "start the kubelet");
         on.at.destroy().prints("The unfinished backup").prints("The unfinished node pool");
         assert_bare(on);

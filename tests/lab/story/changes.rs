@@ -52,7 +52,8 @@ pub(super) fn takes_over(story: &mut Story) {
         story.carries_on(|story| drop(story.cluster.apply()));
         story.assert_whole();
     }
-    story.cluster.until_healthy(RECOVERY).never_prints("advice");
+    let status = story.cluster.until_healthy(RECOVERY).prints("snapshots are only on the hosts");
+    assert_eq!(status.text.matches("advice").count(), 1, "{}", status.text);
 }
 
 /// Returns the local addresses of the clients' connections to the virtual IP, beginning with those that have sent the least.

@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::{RECOVERY, Story};
 use crate::lived_in::{NOT_ENCRYPTED, NOT_ENCRYPTED_TITLE};
 
-/// The copies of the snapshot and of the recovery bundle, in the working directory.
+/// The copy of the snapshot, in the working directory.
 const SAFE_PLACE: &str = "safe";
 
 /// A snapshot on a host.
@@ -24,17 +24,16 @@ struct Snapshot {
     manifest: Manifest,
 }
 
-/// Waits until each host has a scheduled snapshot with a Secret and the whole ledger, and copies one and the recovery bundle off the
-/// hosts. A snapshot of an apply would not test the sandbox of the backup's service.
+/// Waits until each host has a scheduled snapshot with a Secret and the whole ledger, and copies one off the hosts. A snapshot of an
+/// apply would not test the sandbox of the backup's service.
 pub(super) fn takes_snapshot(story: &mut Story) {
     story.cluster.kubectl("create secret generic cave --from-literal=word=Sesame").unwrap();
     story.ledger.stop();
     let status = story.cluster.etcdctl(story.hosts[0], &["get", "none", "-w=json"]);
     let revision = status.parse::<Value>().unwrap()["header"]["revision"].as_u64().unwrap();
 
-    let every_minute = r#"schedule = "* * * * *", directory = "/srv/etcd", every_member = true"#;
     story.set_second_key();
-    story.set("backup", &format!("{{ {every_minute}, retention = {{ last = 24, daily = 7 }} }}"));
+    story.set("backup", r#"{ schedule = "* * * * *" }"#);
     story.carries_on(|story| {
         story.cluster.apply();
         let Snapshot { directory, manifest } =
@@ -50,10 +49,7 @@ pub(super) fn takes_snapshot(story: &mut Story) {
         }
     });
     story.cluster.lab.assert_confined(story.hosts[0], &["etcd-prod", "etcd-backup-prod_backup"]);
-
-    let bundle = story.cluster.run(&["output", "-json", "recovery_bundle"]).succeeds();
-    let bundle = bundle.prints("BEGIN AGE ENCRYPTED FILE").json();
-    fs::write(story.cluster.path(SAFE_PLACE).join("prod.age"), bundle.as_str().unwrap()).unwrap();
+    story.overrides.unset(&story.cluster, "backup");
 }
 
 fn snapshots(story: &Story) -> Vec<Snapshot> {
@@ -72,8 +68,9 @@ fn snapshots(story: &Story) -> Vec<Snapshot> {
     found
 }
 
-/// Replaces all hosts by empty machines, and recovers the cluster from the copies. The webhooks are down until the endpoint works, as
-/// they would be if they ran in the cluster. The key was rotated, so the restore has to write all Secrets again, which has to wait.
+/// Replaces all hosts by empty machines, and recovers the cluster from the snapshot and the private key. The webhooks are down until the
+/// endpoint works, as they would be if they ran in the cluster. The key was rotated, so the restore has to write all Secrets again, which
+/// has to wait.
 pub(super) fn recovers(story: &mut Story) {
     story.clients.stop();
     story.lived_in.webhooks.set(State::Down);
@@ -91,7 +88,6 @@ pub(super) fn recovers(story: &mut Story) {
     let snapshot = copies.find(|path| path.extension().is_some_and(|it| it == "zst")).unwrap();
     story.set_hosts(story.hosts.clone());
     story.set("restore", &format!("{{ generation = 1, file = \"{}\" }}", snapshot.display()));
-    story.set("recover_from", &format!("file(\"{SAFE_PLACE}/prod.age\")"));
     let mut apply = story.cluster.command(&["apply", "-auto-approve"]);
     apply.env("HA_RECOVERY_IDENTITY", IDENTITY);
     let restore = story.cluster.output("apply", apply).succeeds();

@@ -53,7 +53,6 @@ impl Reader {
         reader.run(&format!(
             "terraform init && terraform apply
             mkdir {SAFE_PLACE}
-            terraform output -raw recovery_bundle >{SAFE_PLACE}/prod.age
             terraform-provider-ha kubeconfig --output old-kubeconfig
             kubectl --kubeconfig old-kubeconfig create secret generic cave --from-literal=word=Sesame
             terraform-provider-ha snapshot --yes"

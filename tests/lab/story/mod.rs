@@ -47,7 +47,7 @@ const RECOVERY: Duration = Duration::from_mins(2);
 
 const TAKES_OVER: &str = "takes_over";
 
-const CHAPTERS: [Chapter; 12] = [
+const CHAPTERS: [Chapter; 11] = [
     Chapter { name: TAKES_OVER, needs: None, run: changes::takes_over },
     Chapter { name: "survives_mistakes", needs: None, run: changes::survives_mistakes },
     Chapter { name: "repairs_removals", needs: None, run: changes::repairs_removals },
@@ -63,7 +63,6 @@ const CHAPTERS: [Chapter; 12] = [
     Chapter { name: "installs_patches", needs: None, run: changes::installs_patches },
     Chapter { name: "takes_snapshot", needs: None, run: disaster::takes_snapshot },
     Chapter { name: "recovers", needs: Some("takes_snapshot"), run: disaster::recovers },
-    Chapter { name: "destroys", needs: None, run: changes::destroys },
 ];
 
 /// One event in the life of the cluster.
@@ -116,6 +115,7 @@ fn tell(engine: Engine) {
         story.cluster.lab.favor(&story.hosts);
         chapter(name, || run(&mut story));
     }
+    chapter("destroys", || changes::destroys(&mut story));
 }
 
 /// Returns the chapter that `CHAPTER` names and the one that it needs, or all chapters.
@@ -131,7 +131,8 @@ fn selected() -> Vec<&'static Chapter> {
 fn chapter<T>(name: &str, run: impl FnOnce() -> T) -> T {
     let began = Instant::now();
     let Ok(result) = catch_unwind(AssertUnwindSafe(run)) else {
-        let alone = if name == "creates" { TAKES_OVER } else { name };
+        let is_in_every_run = CHAPTERS.iter().all(|it| it.name != name);
+        let alone = if is_in_every_run { TAKES_OVER } else { name };
         panic!("the chapter {name} failed; to run it alone: CHAPTER={alone} scripts/stage story")
     };
     eprintln!("the chapter {name} passed in {:.0?}", began.elapsed());
@@ -159,7 +160,7 @@ impl Story {
         overrides.set(&cluster, "etcd_version", &format!("{ETCD_PREVIOUS_PATCH:?}"));
         overrides.set(&cluster, "kubernetes_version", &format!("\"{KUBERNETES}\""));
         cluster.run(&["init"]).succeeds();
-        cluster.apply_until_clean().never_prints("its keys have no backup");
+        cluster.apply_until_clean();
         let lived_in = LivedIn::furnish(&cluster.path("kubeconfig"), cluster.lab.gateway());
 
         // At the full rate, five hosts need more than two cores, and the story would measure the machine.

@@ -26,6 +26,9 @@ pub struct Activity {
     pub covered: Option<UnixSeconds>,
     /// The time up to which this host has handled the scheduled drills. `None` while no drills are configured.
     pub drilled_until: Option<UnixSeconds>,
+    /// The fingerprint of the settings whose retention does not fit on the disk. `None` once the disk has room again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub short_history: Option<String>,
 }
 
 impl Activity {

@@ -51,6 +51,8 @@ pub struct ObjectStore {
     pub bucket: Bucket,
     /// Credentials for the bucket. `None` uses the instance role of the machine.
     pub keys: Option<Keys>,
+    /// True if a key comes from the environment of Terraform. Such keys are usually meant for other work, so no host may store them.
+    pub has_ambient_keys: bool,
 }
 
 /// Error from parsing bucket settings or credentials. It omits the input, which may contain a secret key.

@@ -92,6 +92,11 @@ impl Found {
         Self { name, files, resource, manifest }
     }
 
+    /// Returns the size of all files of the snapshot, in bytes.
+    pub fn size(&self) -> u64 {
+        self.files.values().sum()
+    }
+
     /// Returns the files of the snapshot in the order in which they must be deleted.
     pub fn leaving(&self) -> Vec<&str> {
         leaving(self.files.keys())

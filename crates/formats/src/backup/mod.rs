@@ -16,6 +16,7 @@ mod retention;
 mod schedule;
 mod settings;
 mod slot_decision;
+mod space;
 mod verification;
 
 pub use self::activity::{Activity, Failure, Success, activity_path};
@@ -28,10 +29,11 @@ pub use self::manifest::{
     Compression, KeyValueHash, MAX_MANIFEST, Manifest, ManifestError, Upgrade,
 };
 pub use self::metrics::{metrics, metrics_path};
-pub use self::retention::{Retention, StoredSnapshot, forget};
+pub use self::retention::{NEWEST_KEPT, Retention, StoredSnapshot, forget};
 pub use self::schedule::{Schedule, ScheduleError, UnixSeconds, stamp, unstamp};
 pub use self::settings::{
     Cluster, Drill, Member, Settings, SettingsError, Store, is_of, superseded_directory,
 };
 pub use self::slot_decision::{Missed, SlotDecision, own_slot_decision, slot_decision};
+pub use self::space::{Neighbour, SPARE, Space, expected_size, expendable, freeing};
 pub use self::verification::{Proof, ProofError};

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::schedule::{Schedule, UnixSeconds};
 
 /// Number of newest verified snapshots that are always kept.
-const FLOOR: usize = 3;
+pub const NEWEST_KEPT: usize = 3;
 
 /// Numbers of snapshots to keep: the most recent ones, plus the newest of each recent hour, day, week and month.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ pub fn forget(retention: &Retention, schedule: &Schedule, all: &[StoredSnapshot]
     let mut verified: Vec<_> = (0..all.len()).filter(|it| all[*it].is_verified).collect();
     verified.sort_by_key(|it| std::cmp::Reverse((all[*it].at, *it)));
     let newest = verified.first().map(|it| all[*it].at);
-    let mut stays: BTreeSet<usize> = verified.iter().copied().take(FLOOR).collect();
+    let mut stays: BTreeSet<usize> = verified.iter().copied().take(NEWEST_KEPT).collect();
     let number = |it: u32| usize::try_from(it).unwrap_or(usize::MAX);
     stays.extend(verified.iter().take(number(retention.last)));
     let label = |it: usize, of: Label| {

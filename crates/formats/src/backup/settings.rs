@@ -32,9 +32,9 @@ pub struct Settings {
     /// Object store to which snapshots are uploaded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<Store>,
-    /// True if this host keeps its own snapshot of each slot, whether or not another host has one.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub every_member: bool,
+    /// The user's choice of whether each host keeps its own snapshot of each slot. [`Self::is_on_every_member`] applies the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub every_member: Option<bool>,
     /// Compression of the snapshots.
     pub compression: Compression,
     /// Retention policy.
@@ -139,7 +139,7 @@ impl Settings {
             store,
             compression,
             retention,
-            every_member: false,
+            every_member: None,
             recipients: Vec::new(),
             drill: None,
             metrics_directory: None,
@@ -175,6 +175,12 @@ impl Settings {
     /// The schedule is invalid.
     pub fn drill_schedule(&self) -> Result<Option<Schedule>, ScheduleError> {
         self.drill.as_ref().map(|it| Schedule::new(&it.schedule, &self.time_zone)).transpose()
+    }
+
+    /// Returns true if this host keeps its own snapshot of each slot, whether or not another host has one. `is_share` is true if the
+    /// directory is on a network share.
+    pub fn is_on_every_member(&self, is_share: bool) -> bool {
+        self.every_member.unwrap_or(self.store.is_none() && !is_share)
     }
 
     /// Returns a digest of the settings that decide what a host writes and deletes at its destination. All hosts have the same. It is
@@ -259,6 +265,10 @@ mod tests {
         assert_eq!(settings.prefix(), "prod.nightly.");
         assert_eq!(settings.fingerprint(), "6dd86d72ba08b20e4fa261a6d98702fa");
         assert_ne!(stored.fingerprint(), settings.fingerprint());
+        assert!(settings.is_on_every_member(false));
+        assert!(!settings.is_on_every_member(true) && !stored.is_on_every_member(false));
+        let declined = Settings { every_member: Some(false), ..settings.clone() }.print().unwrap();
+        assert!(!Settings::parse(declined.as_bytes()).unwrap().0.is_on_every_member(false));
         let name = format!("{}20261129T020000Z", settings.prefix());
         for (cluster, backup, is_it) in [
             ("prod", "nightly", true),

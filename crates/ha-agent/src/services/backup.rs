@@ -17,7 +17,7 @@ use crate::host::backup::blocking;
 use crate::host::backup::drill;
 use crate::host::backup::member::{past, read_cover};
 use crate::host::backup::report::Reporter;
-use crate::host::backup::snapshot_dir::{list_directory, note_disk};
+use crate::host::backup::snapshot_dir::{is_on_every_member, list_directory, note_disk};
 use crate::host::backup::store::Brought;
 use crate::host::backup::take::{Outcome, take};
 use crate::host::backup::upload::upload;
@@ -181,7 +181,7 @@ impl<'a> BackupLoop<'a> {
     async fn observe(&mut self) -> Result<bool, AgentError> {
         let (status, covered) = read_cover(self.root, self.settings).await?;
         self.unreachable_since = None;
-        let kept = if self.settings.every_member {
+        let kept = if is_on_every_member(self.root, self.settings).await? {
             // If the directory cannot be listed, the snapshot fails too, and reports the cause.
             let own = self.own_snapshots().await.unwrap_or_default();
             own.iter().filter_map(|manifest| past(Some(manifest.covers()))).max()
@@ -212,7 +212,7 @@ impl<'a> BackupLoop<'a> {
         // A disk may have been mounted since the start.
         self.note_disk().await;
         let (rank, now) = (self.settings.member.rank, clock::seconds());
-        let decision = if self.settings.every_member {
+        let decision = if is_on_every_member(self.root, self.settings).await? {
             own_slot_decision(self.schedule, self.covered, rank, self.started, now)
         } else {
             slot_decision(self.schedule, self.covered, (!is_leader).then_some(rank), now)

@@ -11,11 +11,11 @@
 //! |---|---|
 //! | `TakeOwnership` | the host record, with the ID and marked as unfinished, is on disk before any other file |
 //! | `Write` | the settings, the unit and, if it was missing, the agent are completely written but not read yet; stale metrics are removed |
-//! | `Take` | either a verified snapshot is stored, or nothing is kept |
+//! | `Take` | the hosts go one after another; each either stores a verified snapshot or keeps nothing; one failure fails the step |
 //! | `Drill` | as `Take`; the step succeeds only if the snapshot was restored, which clears the host's failed drill |
 //! | `UpdateAgent` | the agent of this provider version is installed and the service runs it; no other service restarts |
 //! | `Start` | the service is enabled, and the running process has read the current files |
-//! | `Decommission`, `Destroy` | the service stops first, the record is removed last; snapshots stay unless `Destroy` purges |
+//! | `Decommission`, `Destroy` | the service stops first, the record is removed last; snapshots stay unless the step purges |
 
 mod phases;
 mod refusal;
@@ -42,6 +42,8 @@ pub struct Observed {
     pub is_known: bool,
     /// True if a snapshot must be taken now, regardless of the schedule.
     pub needs_snapshot: bool,
+    /// The choice between keeping and deleting the snapshots of a former host.
+    pub on_destroy: OnDestroy,
     /// The restore drills that are due in this run.
     pub drills: Drills,
 }
@@ -57,6 +59,7 @@ pub struct Drills {
 
 /// Observed state of a host that answered completely.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Facts {
     /// Identity of the machine.
     pub machine: MachineId,
@@ -72,6 +75,8 @@ pub struct Facts {
     pub runs: bool,
     /// True if the etcd member on this host is running.
     pub has_member: bool,
+    /// True if the host keeps its own copy of each snapshot, because it shares neither a store nor a directory with the others.
+    pub keeps_own_snapshots: bool,
     /// The reason why the snapshot directory cannot be used, if there is one.
     pub directory_fault: Option<DirectoryFault>,
 }

@@ -48,8 +48,8 @@ pub fn next(observed: &Observed) -> Next<Step, Refusal> {
     if let Some(outdated) = seen(hosts).find(|host| host.facts.agent == Agent::Outdated) {
         return Next::Act(Step::UpdateAgent(outdated.name.clone()));
     }
-    if let Some(former) = names_where(&observed.former, |facts| facts.owner.is_us()) {
-        return Next::Act(Step::Decommission(former));
+    if let Some(step) = decommission(observed) {
+        return Next::Act(step);
     }
     let to_repeat = seen(hosts)
         .find(|host| observed.drills.failed.contains(host.name) && host.facts.can_take_snapshot());
@@ -65,8 +65,28 @@ pub fn next(observed: &Observed) -> Next<Step, Refusal> {
     }
 }
 
-/// Chooses a host for the requested snapshot or drill: one whose member is running and whose snapshot directory can be used.
+/// Removes the backup from former hosts. A purge deletes only snapshots of which the other hosts have their own.
+fn decommission(observed: &Observed) -> Option<Step> {
+    let has_copies = |facts: &Facts| {
+        facts.owner.is_us() && facts.keeps_own_snapshots && facts.directory_fault.is_none()
+    };
+    if observed.on_destroy == OnDestroy::Purge
+        && let Some(hosts) = names_where(&observed.former, has_copies)
+    {
+        return Some(Step::Decommission { hosts, purges: true });
+    }
+    let hosts = names_where(&observed.former, |facts| facts.owner.is_us())?;
+    Some(Step::Decommission { hosts, purges: false })
+}
+
+/// Chooses the hosts for the requested snapshot or drill, among those whose member is running and whose snapshot directory can be used.
+/// Hosts that keep their own snapshots all take one, so that it survives the loss of any of them.
 fn take(observed: &Observed) -> Next<Step, Refusal> {
+    let needs_own = |facts: &Facts| facts.can_take_snapshot() && facts.keeps_own_snapshots;
+    let hosts = names_where(&observed.hosts, needs_own).unwrap_or_default();
+    if observed.needs_snapshot && 1 < hosts.len() {
+        return Next::Act(Step::Take(hosts));
+    }
     let members = || seen(&observed.hosts).filter(|host| host.facts.has_member);
     if let Some(member) = members().find(|host| host.facts.can_take_snapshot()) {
         let host = member.name.clone();
@@ -74,7 +94,7 @@ fn take(observed: &Observed) -> Next<Step, Refusal> {
             let has_failed = observed.drills.failed.contains(&host);
             return Next::Act(Step::Drill { host, has_failed });
         }
-        return Next::Act(Step::Take(host));
+        return Next::Act(Step::Take(vec![host]));
     }
     let directory_fault = members().find_map(|host| {
         let fault = host.facts.directory_fault.clone()?;
@@ -138,7 +158,7 @@ pub fn predict(observed: &mut Observed, step: &Step) {
                 facts.owner = Owner::Ours { is_current: true }
             });
         }
-        Step::Decommission(names) => update(&mut observed.former, names, remove_backup),
+        Step::Decommission { hosts, .. } => update(&mut observed.former, hosts, remove_backup),
         Step::Destroy { hosts, .. } => {
             update(&mut observed.hosts, hosts, remove_backup);
             update(&mut observed.former, hosts, remove_backup);
@@ -224,6 +244,7 @@ mod tests {
             agent: Agent::Current,
             runs: is_there,
             has_member: true,
+            keeps_own_snapshots: false,
             directory_fault: None,
         }
     }
@@ -234,6 +255,7 @@ mod tests {
             former: BTreeMap::new(),
             is_known: true,
             needs_snapshot: false,
+            on_destroy: OnDestroy::Keep,
             drills: Drills::default(),
         }
     }
@@ -406,6 +428,38 @@ mod tests {
         found.hosts.insert(name("b"), unmounted("2"));
         let refused = "no snapshot can be taken on a: /srv/etcd is on /dev/vdb, which is not mounted at /srv/etcd. Mount the disk, or choose another `directory`";
         assert_eq!(steps_until_done(found, next), [refused]);
+    }
+
+    #[test]
+    fn takes_snapshot_on_each_host_that_keeps_its_own() {
+        let own = |it: &str| Some(Facts { keeps_own_snapshots: true, ..facts(it, OURS) });
+        let mut found = observed(&[("a", own("1")), ("b", None), ("c", own("3"))]);
+        found.needs_snapshot = true;
+        assert_eq!(steps_until_done(found.clone(), next), ["take a snapshot on a, c"]);
+        found.drills.is_requested = true;
+        assert_eq!(
+            steps_until_done(found, next),
+            ["take a snapshot on a, c", "take a snapshot and run a restore drill on a"]
+        );
+    }
+
+    #[test]
+    fn purges_only_own_snapshots_of_former_host() {
+        let mut found = observed(&[("a", Some(facts("1", OURS)))]);
+        found.on_destroy = OnDestroy::Purge;
+        found.needs_snapshot = true;
+        found.former.insert(name("b"), Some(facts("2", OURS)));
+        found
+            .former
+            .insert(name("c"), Some(Facts { keeps_own_snapshots: true, ..facts("3", OURS) }));
+        assert_eq!(
+            steps_until_done(found, next),
+            [
+                "take a snapshot on a",
+                "remove the backup service from c and delete the snapshots there: no longer in `cluster.hosts`, and `on_destroy` is \"purge\"",
+                "remove the backup service from b and keep the snapshots: no longer in `cluster.hosts`",
+            ]
+        );
     }
 
     #[test]

@@ -12,8 +12,8 @@ pub enum Step {
     TakeOwnership(Vec<Name>),
     /// Write the settings and the unit, and install the agent if there is none.
     Write(Vec<Name>),
-    /// Take a snapshot now.
-    Take(Name),
+    /// Take a snapshot now on each of these hosts.
+    Take(Vec<Name>),
     /// Take a snapshot now, and restore it into a temporary etcd on the same host.
     Drill {
         /// The host.
@@ -25,8 +25,13 @@ pub enum Step {
     UpdateAgent(Name),
     /// Start or restart the service with the files that are on the host.
     Start(Vec<Name>),
-    /// Remove everything except the snapshots from hosts that are no longer configured.
-    Decommission(Vec<Name>),
+    /// Remove the backup from hosts that are no longer configured.
+    Decommission {
+        /// The former hosts.
+        hosts: Vec<Name>,
+        /// True if the snapshots that these hosts have kept for themselves are deleted too.
+        purges: bool,
+    },
     /// Write the applied configuration to the host records.
     Record(Vec<Name>),
     /// Remove the backup from its hosts.
@@ -43,13 +48,12 @@ impl Step {
         match self {
             Self::TakeOwnership(hosts)
             | Self::Write(hosts)
+            | Self::Take(hosts)
             | Self::Start(hosts)
-            | Self::Decommission(hosts)
+            | Self::Decommission { hosts, .. }
             | Self::Record(hosts)
             | Self::Destroy { hosts, .. } => hosts,
-            Self::Take(host) | Self::Drill { host, .. } | Self::UpdateAgent(host) => {
-                std::slice::from_ref(host)
-            }
+            Self::Drill { host, .. } | Self::UpdateAgent(host) => std::slice::from_ref(host),
         }
     }
 }
@@ -64,7 +68,7 @@ impl crate::Step for Step {
             | Self::Record(_) => Kind::Prepare,
             Self::Start(_) => Kind::Join,
             Self::UpdateAgent(_) => Kind::Restart,
-            Self::Decommission(_) | Self::Destroy { .. } => Kind::Remove,
+            Self::Decommission { .. } | Self::Destroy { .. } => Kind::Remove,
         }
     }
 
@@ -83,7 +87,7 @@ impl fmt::Display for Step {
         match self {
             Self::TakeOwnership(_) => write!(f, "write the backup's ownership record on {hosts}"),
             Self::Write(_) => write!(f, "write the backup settings and unit on {hosts}"),
-            Self::Take(host) => write!(f, "take a snapshot on {host}"),
+            Self::Take(_) => write!(f, "take a snapshot on {hosts}"),
             Self::Drill { host, has_failed } => {
                 let reason = if *has_failed { ": its last drill failed" } else { "" };
                 write!(f, "take a snapshot and run a restore drill on {host}{reason}")
@@ -94,7 +98,11 @@ impl fmt::Display for Step {
             Self::Start(_) => {
                 write!(f, "start the backup service on {hosts} with the current settings")
             }
-            Self::Decommission(_) => write!(
+            Self::Decommission { purges: true, .. } => write!(
+                f,
+                "remove the backup service from {hosts} and delete the snapshots there: no longer in `cluster.hosts`, and `on_destroy` is \"purge\""
+            ),
+            Self::Decommission { purges: false, .. } => write!(
                 f,
                 "remove the backup service from {hosts} and keep the snapshots: no longer in `cluster.hosts`"
             ),

@@ -48,7 +48,7 @@
 //! | `Decommission` | Acts like `MoveAside`. Also removes the unit, wipes the CA key and the leaf certificates, and removes the record last. |
 //! | `Purge` | Acts like `Decommission`, but deletes the data and the [`state_directory`]. Leaves everything that was renamed to `*.aside-*`. |
 //! | `UpdatePeerUrl` | Writes the address to the host's journal, then calls `MemberUpdate` for this id with only this URL. Never updates a learner, because early patch releases would promote it. |
-//! | `Snapshot` | The host's agent streams its member's data into a file with mode 0600 in [`snapshots`], named after the version and revision. Once the size and the trailing digest are verified, this file and the previous snapshot are kept. Does not start if the disk lacks space. |
+//! | `Snapshot` | On one host after another, the agent streams its member's data into a file with mode 0600 in [`snapshots`], named after the version and revision. Once the size and the trailing digest are verified, this file and the previous snapshot are kept. Does not start if the disk lacks space. |
 //! | `EnableDowngrade` | etcd has accepted the downgrade. The members convert their data within seconds. |
 //! | `CancelDowngrade` | No downgrade is in progress. Members that have gone back keep the cluster at their version. |
 //! | `Rewrite` | Writes the files and the unit as rendered. Restarts nothing. |

@@ -39,6 +39,10 @@ pub enum Advisory {
     NoBackup,
     /// Each snapshot of a backup is on the disk of only one host.
     SingleCopy,
+    /// The snapshots of a backup are only on the disks of the cluster's hosts.
+    LocalSnapshots,
+    /// These hosts have deleted snapshots for lack of disk space, which the retention would have kept.
+    ShortHistory(Vec<String>),
     /// The Service `kubernetes` leads straight to the API servers. That matters only in a cluster with nodes.
     DirectService,
     /// The control plane has no `recovery_recipients`.
@@ -75,6 +79,8 @@ impl Advisory {
             Self::Suspended(host) => Some(format!("The host {host} is suspended")),
             Self::NoBackup
             | Self::SingleCopy
+            | Self::LocalSnapshots
+            | Self::ShortHistory(_)
             | Self::DirectService
             | Self::NoRecoveryBundle
             | Self::PostponedWork(..)
@@ -112,10 +118,16 @@ impl Advisory {
                 "It counts as a failed host, and no apply starts its services. `terraform-provider-ha resume HOST` puts it back into service."
             }
             Self::NoBackup => {
-                "Deleted or lost data cannot be restored. Set `backup` in the module, or add an `ha_etcd_backup`."
+                "Deleted or lost data cannot be restored. Remove `backup = null` from the module, or add an `ha_etcd_backup`."
             }
             Self::SingleCopy => {
-                "The leader's host takes them, so all may be lost with it. Set `every_member = true` in the backup, or use a `store`."
+                "The leader's host takes them, so all may be lost with it. Remove `every_member = false` from the backup, or use a `store`."
+            }
+            Self::LocalSnapshots => {
+                "They are lost if all hosts are. Copy them elsewhere too, or set a `store` in the backup."
+            }
+            Self::ShortHistory(_) => {
+                "Each new snapshot replaces an old one, so that etcd and the kubelet keep enough room. Enlarge the disk, lower `retention`, or set a `store` or another `directory` in the backup."
             }
             Self::DirectService => {
                 "If a host dies, their watches wait 45 s. Set `service_through_load_balancer = true` in the module, or `service_endpoints`."
@@ -129,7 +141,7 @@ impl Advisory {
             }
             Self::HinderedRecovery(..) => "It tries again within five minutes.",
             Self::NoRecoveryBundle => {
-                "If all nodes are lost, so are the CAs and the key of the Secrets. Set `recovery_recipients`, and keep a copy of `recovery_bundle`."
+                "If all nodes are lost, so are the CAs and the key of the Secrets. Add a key to `recovery_recipients`."
             }
         }
     }
@@ -162,6 +174,14 @@ impl fmt::Display for Advisory {
             Self::Suspended(host) => write!(f, "{host} is suspended"),
             Self::NoBackup => f.write_str("the cluster has no backup"),
             Self::SingleCopy => f.write_str("each snapshot is on the disk of only one host"),
+            Self::LocalSnapshots => {
+                f.write_str("the snapshots are only on the hosts of the cluster")
+            }
+            Self::ShortHistory(hosts) => write!(
+                f,
+                "the history of snapshots on {} is shorter than configured, for lack of disk space",
+                List(hosts)
+            ),
             Self::DirectService => {
                 f.write_str("pods reach the API servers without the load balancers")
             }

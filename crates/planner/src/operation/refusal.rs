@@ -127,7 +127,7 @@ fn repair_or_grow(failed: &[String]) -> String {
 fn choose_backup(layer: &LayerName, found: &[String]) -> String {
     if found.is_empty() {
         return format!(
-            "{layer} has no backup. Set `backup` in the module, or add an `ha_etcd_backup`, and apply"
+            "{layer} has no backup. Remove `backup = null` from the module, or add an `ha_etcd_backup`, and apply"
         );
     }
     format!(

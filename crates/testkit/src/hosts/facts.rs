@@ -16,6 +16,7 @@ impl State {
             let is_on = |it: &&String| text == **it || text.starts_with(&format!("{it}/"));
             let mount = self.mounts.iter().filter(is_on).max_by_key(|it| it.len());
             Disk {
+                is_share: false,
                 path: path.clone(),
                 total: 1 << 40,
                 available: 1 << 39,

@@ -1,8 +1,8 @@
 //! The health check of the backup service and its destination. The refresh of the resource also checks that the snapshots are there.
 
-use formats::backup::{Activity, activity_path};
-use formats::backup::{Settings, disk_record};
-use host::messages::Disk;
+use std::collections::BTreeMap;
+
+use formats::backup::{Activity, Settings, activity_path, disk_record};
 use host::messages::FactsRequest;
 use host::{Host, HostError};
 use planner::health::{Advisory, Fault, Health, Problem};
@@ -10,7 +10,7 @@ use planner::name::Name;
 use tokio::time::Instant;
 
 use crate::drivers::backup::layout::{settings_path, unit};
-use crate::drivers::backup::observe::directory_fault;
+use crate::drivers::backup::observe::{directory_fault, is_share};
 use crate::drivers::health::{HostChecks, Services, check_hosts, reach};
 use crate::drivers::records::BackupRecord;
 use crate::engine::Fleet;
@@ -19,8 +19,12 @@ use crate::engine::Fleet;
 #[derive(Default)]
 struct Destination {
     problems: Vec<Problem>,
-    /// True if a snapshot that this host takes exists only on its own disk.
-    has_only_copy: bool,
+    /// True if the snapshots of this host stay on its own disk.
+    is_local: bool,
+    /// True if this host keeps its own snapshot of each slot.
+    is_on_every_member: bool,
+    /// True if this host has deleted snapshots for lack of space.
+    has_short_history: bool,
     activity: Activity,
 }
 
@@ -39,9 +43,7 @@ pub(crate) async fn check(fleet: &Fleet, title: &str, by: Instant) -> Health {
             Ok(destination)
         })
         .await;
-    if 1 < hosts.len() && hosts.values().all(|host| host.has_only_copy) {
-        health.advisories.push(Advisory::SingleCopy);
-    }
+    health.advisories.extend(advisories(&hosts));
     let stored = hosts.values().filter_map(|host| Some(host.activity.snapshot.as_ref()?.at)).max();
     for (key, Destination { problems, activity, .. }) in hosts {
         // A failure that only waits for etcd is reported with etcd.
@@ -59,6 +61,21 @@ pub(crate) async fn check(fleet: &Fleet, title: &str, by: Instant) -> Health {
     // Any host can take the snapshot of a slot.
     health.tolerated_failures = health.topology.working.len().saturating_sub(1);
     health
+}
+
+/// Returns the advice about the places and the number of the snapshots.
+fn advisories(hosts: &BTreeMap<Name, Destination>) -> Vec<Advisory> {
+    let mut found = Vec::new();
+    if hosts.values().any(|host| host.is_local) {
+        let is_single = 1 < hosts.len() && !hosts.values().any(|host| host.is_on_every_member);
+        found.push(if is_single { Advisory::SingleCopy } else { Advisory::LocalSnapshots });
+    }
+    let short = hosts.iter().filter(|(_, host)| host.has_short_history);
+    let short: Vec<_> = short.map(|(key, _)| key.to_string()).collect();
+    if !short.is_empty() {
+        found.push(Advisory::ShortHistory(short));
+    }
+    found
 }
 
 async fn check_destination(key: &Name, host: &Host, title: &str) -> Result<Destination, HostError> {
@@ -80,29 +97,19 @@ async fn check_destination(key: &Name, host: &Host, title: &str) -> Result<Desti
         async { host.read(&activity_path(&settings.cluster.name, &settings.name), 0).await };
     let (store, facts, records, activity) =
         tokio::try_join!(store, host.facts(request), records, activity)?;
-    let activity = serde_json::from_slice(&activity.content).ok();
+    let activity = serde_json::from_slice(&activity.content)
+        .ok()
+        .filter(|it: &Activity| it.cluster_resource == settings.cluster.resource)
+        .unwrap_or_default();
     let unusable = directory_fault(directory, &facts, &records).map(Fault::UnusableDirectory);
     let problem = |fault| Problem::new(key.as_str(), &unit(title), fault);
+    let is_elsewhere = settings.store.is_some() || is_share(&facts);
     Ok(Destination {
+        // The disk of a directory that cannot be used is not known.
+        is_local: !is_elsewhere && unusable.is_none(),
         problems: store.into_iter().chain(unusable).map(problem).collect(),
-        has_only_copy: facts.disks.iter().any(is_own_disk)
-            && settings.store.is_none()
-            && !settings.every_member,
-        activity: activity
-            .filter(|it: &Activity| it.cluster_resource == settings.cluster.resource)
-            .unwrap_or_default(),
+        is_on_every_member: settings.is_on_every_member(is_share(&facts)),
+        has_short_history: activity.short_history == Some(settings.fingerprint()),
+        activity,
     })
-}
-
-/// Returns true unless the file system is mounted from another machine.
-fn is_own_disk(disk: &Disk) -> bool {
-    disk.mount == "/" || disk.device.starts_with("/dev/")
-}
-
-/// Returns true if a host that answers has this directory on a disk of its own.
-pub async fn is_on_own_disk(fleet: &Fleet, directory: &str) -> bool {
-    let request =
-        || FactsRequest { disks: vec![directory.to_owned().into()], ..FactsRequest::default() };
-    let facts = fleet.observe(async |_, host| host.facts(request()).await).await;
-    facts.values().flatten().any(|it| it.disks.iter().any(is_own_disk))
 }

@@ -4,7 +4,7 @@ pub(super) mod listing;
 
 use std::collections::BTreeMap;
 
-use formats::backup::{Activity, DirectoryFault, Failure, disk_record};
+use formats::backup::{Activity, DirectoryFault, Failure, Settings, disk_record};
 use host::messages::{self, FactsReply, FactsRequest, file};
 use host::{File, Host, HostError};
 use planner::backup::{Agent, Facts};
@@ -12,7 +12,7 @@ use planner::health::{About, Finding};
 use planner::host::MachineId;
 use sha256::Sha256;
 
-use super::layout::{HostLayout, KEYS_MODE, RunConfig};
+use super::layout::{HostLayout, KEYS_MODE, RunConfig, settings_path};
 use crate::drivers::agent_service::Installation;
 use crate::drivers::{Marker, Recorded, record_name, stamp_path};
 
@@ -145,6 +145,29 @@ pub(super) fn directory_fault(
     DirectoryFault::unmounted(directory, &noted.content, &String::from_utf8_lossy(&disk.mount))
 }
 
+/// Returns true if the snapshot directory, which must be the first disk of `facts`, is on a network share.
+pub(super) fn is_share(facts: &FactsReply) -> bool {
+    facts.disks.first().is_some_and(|it| it.is_share)
+}
+
+/// Returns true if the host keeps its own copy of each snapshot of the backup with this title.
+pub(crate) async fn keeps_own_snapshots(host: &Host, title: &str) -> Result<bool, HostError> {
+    // A snapshot with such settings fails, and reports the cause.
+    let Ok((settings, _)) = Settings::parse(&host.read(&settings_path(title), 0).await?.content)
+    else {
+        return Ok(false);
+    };
+    let disks = vec![settings.directory.clone().into()];
+    let facts = host.facts(FactsRequest { disks, ..FactsRequest::default() }).await?;
+    Ok(has_own_copies(&settings, &facts))
+}
+
+/// Returns true if every member takes each snapshot, and this host's directory is not one that they share.
+fn has_own_copies(settings: &Settings, facts: &FactsReply) -> bool {
+    let is_share = is_share(facts);
+    settings.is_on_every_member(is_share) && !is_share
+}
+
 /// Reads the failure of the last drill from the host's activity file. Ignores the results of an earlier cluster with the same name, and
 /// a malformed file, which the next snapshot replaces.
 async fn drill_failure(host: &Host, run_config: &RunConfig) -> Result<Option<Failure>, HostError> {
@@ -224,6 +247,7 @@ pub(super) async fn observe(
             agent: if is_outdated { Agent::Outdated } else { Agent::Current },
             runs: state.runs && !state.needs_restart,
             has_member: facts.units.iter().any(|it| it.name == member && it.active == "active"),
+            keeps_own_snapshots: has_own_copies(&layout.settings(run_config), &facts),
             directory_fault: directory_fault(&directory, &facts, &records),
         },
         marker: Marker::of(&records, &run_config.own.claim),

@@ -4,9 +4,10 @@ mod announcement;
 mod metrics;
 pub(super) mod upgrade;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use formats::backup::{disk_record, leaving, superseded_directory};
+use formats::backup::{Manifest, disk_record, leaving, superseded_directory};
+use host::messages::Backup;
 use host::{File, HostError, Locked};
 use planner::backup::Step;
 use planner::name::Name;
@@ -21,7 +22,10 @@ impl Backups<'_> {
     pub(super) async fn perform_step(&mut self, step: &Step) -> Result<(), HostError> {
         if !matches!(
             step,
-            Step::TakeOwnership(_) | Step::Record(_) | Step::Decommission(_) | Step::Destroy { .. }
+            Step::TakeOwnership(_)
+                | Step::Record(_)
+                | Step::Decommission { .. }
+                | Step::Destroy { .. }
         ) {
             self.announce().await?;
         }
@@ -29,12 +33,17 @@ impl Backups<'_> {
             Step::TakeOwnership(hosts) => self.record(hosts, false).await,
             Step::Record(hosts) => self.record(hosts, true).await,
             Step::Write(hosts) => self.write(hosts).await,
-            Step::Take(host) => self.take(host, false).await,
-            Step::Drill { host, .. } => self.take(host, true).await.map_err(with_drill_advice),
+            Step::Take(hosts) => self.take(hosts, false).await,
+            Step::Drill { host, .. } => {
+                self.take(std::slice::from_ref(host), true).await.map_err(with_drill_advice)
+            }
             Step::UpdateAgent(host) => self.start(std::slice::from_ref(host)).await,
             Step::Start(hosts) => self.start(hosts).await,
-            Step::Decommission(hosts) => {
+            Step::Decommission { hosts, purges } => {
                 let keys = self.keys(hosts, true);
+                if *purges {
+                    self.purge_former(&keys).await?;
+                }
                 self.clean(&keys, false).await
             }
             Step::Destroy { hosts, purges } => {
@@ -83,11 +92,15 @@ impl Backups<'_> {
         most_severe(self.fleet.some(&keys, written).await).map(drop)
     }
 
-    async fn take(&mut self, host: &Name, drill: bool) -> Result<(), HostError> {
+    /// Takes the snapshots one after another, so that only one member is busy at a time. A host that fails does not stop the others.
+    async fn take(&mut self, hosts: &[Name], drill: bool) -> Result<(), HostError> {
         let path = self.run_config.settings_path();
-        let taken = async |_, host: Locked| host.back_up(&path, drill).await;
-        let taken = self.fleet.some(&self.keys(std::slice::from_ref(host), false), taken).await;
-        let taken = most_severe(taken);
+        let mut answers = BTreeMap::new();
+        for key in self.keys(hosts, false) {
+            let take = async |_, host: Locked| host.back_up(&path, drill).await;
+            answers.extend(self.fleet.some(&BTreeSet::from([key]), take).await);
+        }
+        let taken = most_severe(answers);
         self.snapshot_error = taken.as_ref().err().map(ToString::to_string);
         for (key, text) in taken? {
             let text = String::from_utf8_lossy(&text).into_owned();
@@ -107,6 +120,28 @@ impl Backups<'_> {
             None => Ok(()),
         };
         most_severe(self.fleet.some(&keys, started).await).map(drop)
+    }
+
+    /// Stops the service on former hosts, and deletes their snapshots. Those of the remaining members stay: the directory may be on a
+    /// shared file system that the agent does not recognise as one.
+    async fn purge_former(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
+        let (run_config, layouts) = (&self.run_config, &self.layouts);
+        let purged = self.fleet.some(keys, async |key, host| {
+            remove_service(&host, &run_config.unit()).await?;
+            let (of, directory) = (run_config.selection(), run_config.directory());
+            host.remove(&superseded_directory(of.cluster, of.backup), true).await?;
+            let is_of_other = |backup: &Backup| {
+                let Ok(Manifest { member, .. }) = Manifest::parse(&backup.manifest, &backup.name)
+                else {
+                    return false;
+                };
+                member != layouts[&key].key.as_str() && layouts.contains_key(member.as_str())
+            };
+            let mut all = host.backups(&directory, (of.cluster, of.resource, of.backup)).await?;
+            all.backups.retain(|it| !is_of_other(it));
+            remove_files(&host, &directory, &all.backups).await
+        });
+        most_severe(purged.await).map(drop)
     }
 
     /// Removes the backup from these hosts. The host record is removed last, so that a later run still knows who owns any leftovers.
@@ -166,6 +201,16 @@ async fn write_keys(
     observation: &HostObservation,
     run_config: &RunConfig,
 ) -> Result<(), HostError> {
+    // A plan refuses such a store, but an apply that undoes an edit may return to one.
+    if let Some(store) = run_config.store().filter(|it| it.has_ambient_keys) {
+        return Err(HostError::Failed {
+            host: host.name().clone(),
+            call: format!("store the keys of the object store {}", store.name),
+            reason:
+                "they come from the environment. Set `access_key` and `secret_key` in the store"
+                    .to_owned(),
+        });
+    }
     let path = run_config.keys_path();
     match run_config.keys() {
         Some(keys) => {
@@ -204,6 +249,10 @@ async fn remove_snapshots(
         }
         return Ok(());
     }
+    remove_files(host, &directory, &all).await
+}
+
+async fn remove_files(host: &Locked, directory: &str, all: &[Backup]) -> Result<(), HostError> {
     for backup in all {
         for file in leaving(&backup.files) {
             host.remove(&format!("{directory}/{file}"), false).await?;

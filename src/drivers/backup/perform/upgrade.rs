@@ -1,14 +1,14 @@
 //! The snapshots that a control plane requests before an upgrade, and after a change of its keys. It knows only the hosts of its etcd
 //! cluster, not the backups.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use formats::backup::Upgrade;
-use host::HostError;
 use host::messages::BackUpRequest;
+use host::{HostError, Locked};
 
-use crate::drivers::backup::RunConfig;
 use crate::drivers::backup::layout::{SETTINGS, settings_path};
+use crate::drivers::backup::{RunConfig, keeps_own_snapshots};
 use crate::engine::{Fleet, FleetKey, chain, most_severe};
 
 /// Returns the backups of a cluster by their names from [`RunConfig::called`], each with the keys of the hosts that have it.
@@ -76,24 +76,30 @@ pub(crate) async fn take_with_each_backup(fleet: &mut Fleet, cluster: &str) -> R
     if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
 }
 
-/// Takes a snapshot on the first host that can. Returns the error of each host if none can, and otherwise no errors.
+/// Takes a snapshot on each host that keeps its own, or else on the first host that can. Returns the errors of the hosts that have failed,
+/// unless the snapshot survives the loss of a host in spite of them.
 async fn take(
     fleet: &mut Fleet,
     title: &str,
     hosts: Vec<FleetKey>,
     request: &BackUpRequest,
 ) -> Vec<HostError> {
-    let (path, mut errors) = (settings_path(title), Vec::new());
+    let path = settings_path(title);
+    let take_on = async |_, host: Locked| {
+        let is_own = keeps_own_snapshots(&host, title).await?;
+        host.back_up_with(&path, request.clone()).await.map(|_| is_own)
+    };
+    let mut errors = Vec::new();
+    let mut copies = 0;
     for key in hosts {
-        let keys = BTreeSet::from([key]);
-        let taken =
-            fleet.some(&keys, async |_, host| host.back_up_with(&path, request.clone()).await);
-        match most_severe(taken.await) {
-            Ok(_) => return Vec::new(),
+        match fleet.one(key, &take_on).await {
+            Ok(Some(true)) => copies += 1,
+            Ok(Some(false)) => return Vec::new(),
+            Ok(None) => {}
             Err(error) => errors.push(error),
         }
     }
-    errors
+    if 2 <= copies { Vec::new() } else { errors }
 }
 
 fn causes(errors: &[HostError]) -> String {

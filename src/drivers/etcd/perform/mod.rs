@@ -101,7 +101,7 @@ impl EtcdCluster<'_> {
                 let updated = api.update(member.0, peer_url.as_str()).await;
                 updated.map_err(request_error(host, "update the peer URL of an etcd member"))
             }
-            Step::Snapshot { from, .. } => self.snapshot(from).await,
+            Step::Snapshot { hosts, .. } => self.snapshot(hosts).await,
             Step::ForceRaftSnapshot { hosts, .. } => {
                 self.force_raft_snapshots(&Self::keys(hosts)).await
             }

@@ -14,7 +14,15 @@ use crate::engine::FleetKey;
 const KEPT_SNAPSHOTS: u32 = 2;
 
 impl EtcdCluster<'_> {
-    pub(crate) async fn snapshot(&mut self, from: &Name) -> Result<(), HostError> {
+    /// Saves a snapshot on each host in turn, so that only one member is busy at a time.
+    pub(crate) async fn snapshot(&mut self, hosts: &[Name]) -> Result<(), HostError> {
+        for host in hosts {
+            self.snapshot_on(host).await?;
+        }
+        Ok(())
+    }
+
+    async fn snapshot_on(&mut self, from: &Name) -> Result<(), HostError> {
         let status = self.status_on(&FleetKey::current(from))?;
         // The snapshot has this revision or a later one.
         let (cluster, revision) = (&self.run_config.desired.name, status.revision);

@@ -347,7 +347,8 @@ mod tests {
             prefix: "prod/".to_owned(),
             ..Bucket::default()
         };
-        let store = ObjectStore { name: "s".to_owned(), bucket, keys: None };
+        let store =
+            ObjectStore { name: "s".to_owned(), bucket, keys: None, has_ambient_keys: false };
         let why = Candidates::of(listing(&[], &[]), Location::Store(&store), "prod", None);
         assert_eq!(
             why.unwrap_err(),

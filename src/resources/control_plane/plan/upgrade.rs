@@ -210,7 +210,7 @@ pub(crate) fn in_use(usage: &Usage, minor: u16) -> Diagnostics {
 
 pub(crate) fn no_way_back(minor: u16) -> Diagnostic {
     let detail = format!(
-        "The etcd cluster has no backup, so the apply takes no snapshot, and nothing leads back to Kubernetes 1.{minor}. Add an `ha_etcd_backup`, or `backup` of the module, in an earlier apply."
+        "The etcd cluster has no backup, so the apply takes no snapshot, and nothing leads back to Kubernetes 1.{minor}. Add an `ha_etcd_backup`, or remove `backup = null` from the module, in an earlier apply."
     );
     Diagnostic::warning("There is no way back from this upgrade", detail).at(Path::root("version"))
 }

@@ -45,7 +45,7 @@ async fn refuses_change_that_rejects_tokens() {
     check_change(issuers(NEW, &[]), json!({}), SIGNER, "in a second apply").await;
     check_change(issuers(OLD, &[NEW]), issuers(NEW, &[]), ADDITIONAL, "all pods").await;
     // The refusal does not wait for values that have no effect on the issuers.
-    let late = edited(issuers(NEW, &[OLD]), &json!({"nodes": "?"}));
+    let late = edited(issuers(NEW, &[OLD]), &json!({"nodes": "?", "deletion_protection": false}));
     check_change(json!({}), late, SIGNER, "in a second apply").await;
 }
 

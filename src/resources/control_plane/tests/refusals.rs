@@ -325,6 +325,8 @@ async fn checks_known_values_early() {
     let with = |edit: Json| {
         let mut with = edit;
         with["nodes"] = later("a b c");
+        // The protection would also refuse a change to unknown addresses.
+        with["deletion_protection"] = false.into();
         with
     };
     for edit in [

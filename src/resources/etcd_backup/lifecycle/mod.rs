@@ -13,7 +13,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 use tokio::time::Instant;
 
-use super::model::{EtcdBackupModel, hosts};
+use super::model::{EtcdBackupModel, directory, hosts};
 use super::{
     EtcdBackup, PrivateState, cluster_change_error, list_snapshots, now, spec, unlisted_directory,
 };
@@ -21,7 +21,6 @@ use crate::attributes::etcd_access;
 use crate::attributes::hosts::{HostConfig, cluster_address};
 use crate::data_sources::etcd_snapshots::unreadable_store;
 use crate::drivers::OwnedResource;
-use crate::drivers::backup::is_on_own_disk;
 use crate::drivers::backup::{
     Backups, Destination, HostLayout, HostObservation, KIND, RunConfig, observe_all,
 };
@@ -83,8 +82,7 @@ impl Describes for EtcdBackup {
 impl Converges for EtcdBackup {
     type RunConfig = RunConfig;
     type HostLayout = HostLayout;
-    /// The snapshot directory, if this run sets or changes it.
-    type Extra = Option<String>;
+    type Extra = ();
     type Observed = Observed;
     type HostObservation = HostObservation;
 
@@ -93,7 +91,7 @@ impl Converges for EtcdBackup {
         wanted: &EtcdBackupModel,
     ) -> EtcdBackupModel {
         // Only a new destination can keep snapshots from being stored. The other settings were meant for it, and go back with it.
-        if (&prior.store, &prior.directory) == (&wanted.store, &wanted.directory) {
+        if prior.store == wanted.store && directory(prior) == directory(wanted) {
             return wanted.clone();
         }
         Self::with_recorded(
@@ -143,9 +141,7 @@ impl Converges for EtcdBackup {
                 })
             },
         )?;
-        let is_changed = before.is_none_or(|before| before.directory != wanted.directory);
-        let extra = if is_changed { wanted.directory.known().cloned() } else { None };
-        Ok(RunInputs { run_config, layouts, targets, locations, extra })
+        Ok(RunInputs { run_config, layouts, targets, locations, extra: () })
     }
 
     fn owner(run_config: &RunConfig) -> &OwnedResource {
@@ -153,21 +149,14 @@ impl Converges for EtcdBackup {
     }
 
     async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
-        let Job { run_config, layouts, extra: new_directory, destroyed, run, trial, .. } = job;
+        let Job { run_config, layouts, destroyed, run, trial, .. } = job;
         let destroyed = destroyed.map(spec::leave);
-        let every_member = run_config.every_member;
         let is_leaving = destroyed.is_some();
         let mut world = Backups::new(fleet, run_config, layouts, destroyed);
         let converged = converge_on_trial(&mut world, run, trial).await;
         let reported = converged.observed.iter().filter(|_| !is_leaving);
         let warnings = reported.flat_map(notices).collect();
-        let mut result = RunResult::ended((world.id(), world.observations()), converged, warnings);
-        if let Some(directory) = new_directory.filter(|_| !is_leaving && result.stopped.is_none())
-            && is_on_own_disk(fleet, &directory).await
-        {
-            result.warnings.push(super::local_only_warning(&directory, every_member));
-        }
-        Ok(result)
+        Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
 }
 

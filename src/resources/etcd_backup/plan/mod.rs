@@ -9,7 +9,7 @@ use tfplugin::diagnostics::Diagnostics;
 use tfplugin::path::Path;
 
 use super::model::{EtcdBackupModel, hosts};
-use super::{EtcdBackup, cluster_change_error, spec, temporary_keys_warning};
+use super::{EtcdBackup, cluster_change_error, spec, unfit_keys_error};
 use crate::attributes::hosts::{check_connections, is_machine_known};
 use crate::engine::plan_lines;
 use crate::lifecycle::host_resource::forecast::expected_failure;
@@ -42,12 +42,13 @@ impl Plans for EtcdBackup {
         }
         let store = planned.store.known();
         let store = store.map(|it| client.object_store(it, &Path::root("store")));
-        if let Some(Err(Unresolved::Invalid(error))) = store {
-            found.push(error);
-            return found;
+        match store {
+            Some(Ok(store)) => found.extend(unfit_keys_error(&store)),
+            Some(Err(Unresolved::Invalid(error))) => found.push(error),
+            Some(Err(_)) | None => {}
         }
-        if let Some(Ok(store)) = &store {
-            found.extend(temporary_keys_warning(prior, planned, store));
+        if found.has_errors() {
+            return found;
         }
         // The steps must not depend on the provider block, which may be unknown until the apply.
         let has_unknown = planned.cluster.known().is_none_or(|it| it.hosts.is_unknown())
@@ -68,7 +69,7 @@ impl Plans for EtcdBackup {
         }
         change.private.common.approved = step_plan.approved;
         change.steps = plan_lines(&step_plan.steps);
-        let is_cleanup = |step: &Step| matches!(step, Step::Decommission(_));
+        let is_cleanup = |step: &Step| matches!(step, Step::Decommission { .. });
         spare_lost_hosts::<Self, _>(change, &step_plan.steps, is_cleanup);
         found
     }

@@ -6,15 +6,18 @@ use planner::backup::{Agent, Drills, Facts, Observed, Refusal, Step, next, predi
 use planner::health::{About, Findings};
 use planner::host::{MachineId, Owner};
 use planner::name::Name;
+use tfplugin::value::Value;
 
 use crate::engine::{ApprovedChanges, steps_of};
 use crate::lifecycle::host_resource::forecast::unchanged_hosts;
 use crate::lifecycle::host_resource::{PlannedSteps, with_recorded};
 use crate::lifecycle::recorded_config::applied;
-use crate::resources::etcd_backup::model::{EtcdBackupModel, hosts, needs_drill, needs_snapshot};
-use crate::resources::etcd_backup::{EtcdBackup, PrivateState};
+use crate::resources::etcd_backup::model::{
+    EtcdBackupModel, directory, hosts, needs_drill, needs_snapshot,
+};
+use crate::resources::etcd_backup::{EtcdBackup, PrivateState, spec};
 
-/// Predicts the steps, assuming that every host answers and every etcd member is running.
+/// Predicts the steps, assuming that every host answers, every etcd member is running, and the directory is not a share.
 pub(crate) fn step_plan(
     prior: Option<&EtcdBackupModel>,
     planned: &EtcdBackupModel,
@@ -36,7 +39,7 @@ pub(crate) fn expected_refusal(
     for (key, host) in &mut observed.hosts {
         host.take_if(|_| unreachable.contains(key.as_str()));
         if let Some(facts) =
-            host.as_mut().filter(|it| it.owner.is_us() && prior.directory == planned.directory)
+            host.as_mut().filter(|it| it.owner.is_us() && directory(prior) == directory(planned))
         {
             facts.directory_fault = private.directory_faults.get(key.as_str()).cloned();
         }
@@ -67,8 +70,18 @@ fn observed(
         let is_written = is_old && is_same && !is_edited;
         let is_outdated = old.iter().any(|it| it.1 == machine && outdated.contains(it.0.as_str()));
         let agent = if is_outdated { Agent::Outdated } else { Agent::Current };
-        let (foreign, runs, has_member, directory_fault) = (None, is_written, true, None);
-        Facts { machine, owner, foreign, is_written, agent, runs, has_member, directory_fault }
+        Facts {
+            machine,
+            owner,
+            foreign: None,
+            is_written,
+            agent,
+            runs: is_written,
+            has_member: true,
+            keeps_own_snapshots: planned.store.is_null()
+                && planned.every_member != Value::Known(false),
+            directory_fault: None,
+        }
     };
     let wanted = all(planned);
     let stays: BTreeSet<_> = wanted.iter().map(|it| it.1.clone()).collect();
@@ -83,6 +96,7 @@ fn observed(
         hosts,
         is_known: prior.is_some(),
         needs_snapshot: needs_snapshot(prior, planned, findings),
+        on_destroy: spec::leave(planned).on_destroy,
         drills: Drills { is_requested: needs_drill(prior, planned), failed },
     }
 }

@@ -126,7 +126,7 @@ async fn predicts_drills() {
     check(drills(), &failed, drills(), &[again]).await;
     check(drills(), &failed, json!({}), &[write, start]).await;
     let encrypted = json!({"encryption": {"recipients": [RECIPIENT]}});
-    check(json!({}), &[], encrypted, &[write, "take a snapshot on a", start]).await;
+    check(json!({}), &[], encrypted, &[write, "take a snapshot on a, b, c", start]).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -136,7 +136,9 @@ async fn writes_and_imports_all_settings() {
         "encryption": {"recipients": [RECIPIENT]}, "restore_drill": {"schedule": "0 4 * * 1"},
         "metrics_directory": "/metrics", "on_failure": {"command": ["/bin/page", "{message}"]},
     });
-    assert_eq!(on.apply(&all).await, ["192.0.2.1: take a snapshot and drill it"]);
+    let taken = ["1", "2", "3"].map(|it| format!("192.0.2.{it}: take a snapshot"));
+    let drilled = ["192.0.2.1: take a snapshot and drill it".to_owned()];
+    assert_eq!(on.apply(&all).await, [&taken[..], &drilled].concat());
     let settings = Settings::parse(&on.host(2).file(SETTINGS).unwrap()).unwrap().0;
     assert_eq!(settings.recipients, [RECIPIENT]);
     assert_eq!(settings.drill.unwrap().schedule, "0 4 * * 1");
@@ -148,7 +150,7 @@ async fn writes_and_imports_all_settings() {
     assert!(on.is_clean(&all).await);
 
     all["encryption"] = Json::Null;
-    assert_eq!(on.apply(&all).await, ["192.0.2.1: take a snapshot"]);
+    assert_eq!(on.apply(&all).await, taken);
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@ mod drills;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use formats::backup::{Bucket, DirectoryFault, Keys, Manifest, disk_record};
+use formats::backup::{Bucket, DirectoryFault, Keys, Manifest, Retention, Settings, disk_record};
 use planner::backup::{Agent, Drills, Facts, Observed, Refusal};
 use planner::health::{About, Finding};
 use planner::host::{MachineId, Owner};
@@ -81,7 +81,7 @@ async fn predicts_same_steps_as_apply() {
         json!({}),
         &[
             "write the backup settings and unit on a, b, c",
-            "take a snapshot on a",
+            "take a snapshot on a, b, c",
             "start the backup service on a, b, c with the current settings",
         ],
     )
@@ -95,7 +95,7 @@ async fn predicts_same_steps_as_apply() {
     check(same(), json!({"schedule": "0 3 * * *"}), &online).await;
     check(same(), json!({"retention": {"daily": 3}}), &online).await;
     let takes = |then: &[&'static str]| -> Vec<&'static str> {
-        [&online[..1], &["take a snapshot on a"], &online[1..]]
+        [&online[..1], &["take a snapshot on a, b, c"], &online[1..]]
             .concat()
             .into_iter()
             .chain(then.iter().copied())
@@ -137,7 +137,7 @@ async fn predicts_same_steps_as_apply() {
         json!({"cluster": cluster("a c d", "7")}),
         &[
             "write the backup settings and unit on a, c, d",
-            "take a snapshot on a",
+            "take a snapshot on a, c, d",
             "start the backup service on a, c, d with the current settings",
             "remove the backup service from b and keep the snapshots: no longer in `cluster.hosts`",
         ],
@@ -161,7 +161,6 @@ async fn names_attribute_of_each_refusal() {
     check(json!({"time_zone": "Mars/Base"}), "time_zone: Invalid `time_zone`").await;
     check(json!({"retention": {}}), "retention: No snapshot would be kept").await;
     check(json!({"retention": {"last": 0}}), "retention: No snapshot would be kept").await;
-    check(json!({"directory": null}), ": No destination for snapshots").await;
     check(json!({"store": "x"}), "directory: Two destinations for snapshots").await;
     let store = json!({"store": "x", "directory": null});
     check(store, "store: `store` refers to a name that the provider block does not define").await;
@@ -264,6 +263,24 @@ async fn updates_agents_host_by_host() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn takes_hourly_snapshots_on_every_member_by_default() {
+    for (every_member, copies) in [(Json::Null, 3), (json!(false), 1)] {
+        let machines = members(&["192.0.2.1", "192.0.2.2", "192.0.2.3"]);
+        let config = json!({"name": "nightly", "cluster": cluster("a b c", "7"), "every_member": every_member});
+        let mut engine = Terraform::new(erase_resource(OnHosts(EtcdBackup)), json!({}));
+        engine.apply(&machines, Some(&config)).await.unwrap();
+        assert!(engine.has_empty_plan(&machines, Some(&config)).await);
+        let changes = machines.changes();
+        assert_eq!(changes.iter().filter(|it| it.contains("take a snapshot")).count(), copies);
+
+        let text = machines.host("192.0.2.3").file("/etc/etcd-backup/prod_nightly.json").unwrap();
+        let (settings, _) = Settings::parse(&text).unwrap();
+        assert_eq!([settings.schedule, settings.directory], ["0 * * * *", "/srv/etcd"]);
+        assert_eq!(settings.retention, Retention { last: 24, daily: 7, ..Retention::default() });
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn takes_snapshots_only_on_mounted_disks() {
     let addresses = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
     let (machines, config) = (members(&addresses), backup(&json!({})));
@@ -273,8 +290,8 @@ async fn takes_snapshots_only_on_mounted_disks() {
     engine.apply(&machines, Some(&config)).await.unwrap();
     let mut changes = machines.changes();
     changes.retain(|it| it.contains("take a snapshot"));
-    let taken = "192.0.2.2: take a snapshot with /etc/etcd-backup/prod_nightly.json";
-    assert_eq!(changes, [taken]);
+    let taken = |at: &str| format!("{at}: take a snapshot with /etc/etcd-backup/prod_nightly.json");
+    assert_eq!(changes, [taken(addresses[1]), taken(addresses[2])]);
     assert!(!engine.has_empty_plan(&machines, Some(&config)).await);
     host.mount("/srv/etcd");
     assert!(engine.has_empty_plan(&machines, Some(&config)).await);
@@ -296,13 +313,15 @@ pub(crate) fn refused(refusal: &Refusal) -> Diagnostic {
     spec::explain(refusal)
 }
 
-/// Returns the warning for a store with temporary credentials.
-pub(crate) fn expiring_keys() -> Diagnostic {
-    let planned = applied(&json!({"store": "backups", "directory": null}), &[]).0;
-    let [access_key, secret_key, token] = ["x", "y", "z"].map(str::to_owned);
-    let keys = Some(Keys { access_key, secret_key, session_token: Some(token) });
-    let store = ObjectStore { name: "backups".to_owned(), bucket: Bucket::default(), keys };
-    temporary_keys_warning(None, &planned, &store).unwrap()
+/// Returns the errors for a store with keys from the environment, and for one with a session token.
+pub(crate) fn unfit_keys() -> [Diagnostic; 2] {
+    [true, false].map(|has_ambient_keys| {
+        let [access_key, secret_key, token] = ["x", "y", "z"].map(str::to_owned);
+        let keys = Some(Keys { access_key, secret_key, session_token: Some(token) });
+        let name = "backups".to_owned();
+        unfit_keys_error(&ObjectStore { name, bucket: Bucket::default(), keys, has_ambient_keys })
+            .unwrap()
+    })
 }
 
 /// Returns an apply's warnings for an unreachable host, an unreachable former host, and a host that cannot repeat a failed drill because
@@ -316,6 +335,7 @@ pub(crate) fn notices() -> Diagnostics {
         agent: Agent::Current,
         runs: true,
         has_member: false,
+        keeps_own_snapshots: true,
         directory_fault: Some(directory_fault()),
     };
     let [unreachable, leaving, lacking] =
@@ -323,10 +343,10 @@ pub(crate) fn notices() -> Diagnostics {
     let drills = Drills { is_requested: false, failed: ["etcd-3".parse().unwrap()].into() };
     let hosts = BTreeMap::from([(unreachable, None), (lacking, Some(unmounted))]);
     let former = BTreeMap::from([(leaving, None)]);
-    let observed = Observed { hosts, former, is_known: true, needs_snapshot: false, drills };
-    let mut found = lifecycle::notices(&observed);
-    found.push(super::local_only_warning("/srv/etcd", false));
-    found
+    let on_destroy = planner::name::OnDestroy::Keep;
+    let observed =
+        Observed { hosts, former, is_known: true, needs_snapshot: false, on_destroy, drills };
+    lifecycle::notices(&observed)
 }
 
 /// Returns the snapshot directory's disk as a missing disk.

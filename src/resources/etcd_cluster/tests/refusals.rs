@@ -287,6 +287,8 @@ async fn checks_known_values_early() {
     let with = |edit: Json| {
         let mut with = edit;
         with["members"] = later("a b c");
+        // The protection would also refuse a change to unknown addresses.
+        with["deletion_protection"] = false.into();
         with
     };
     passes(None, with(json!({}))).await;

@@ -10,7 +10,9 @@ async fn steps_when_full(edit: Json) -> Vec<String> {
     let private = PrivateState { is_full: true, ..PrivateState::default() };
     let reported = reported(Some(&json!({})), &edit, private).await;
     assert!(!reported.diags.has_errors(), "{:?}", reported.diags);
-    assert_eq!(reported.steps.last().map(String::as_str), Some(DISARM));
+    // A new quota also reaches the settings of the defragmentation service, after the repair.
+    let last = reported.steps.iter().rfind(|it| !it.starts_with("set up the defragmentation"));
+    assert_eq!(last.map(String::as_str), Some(DISARM));
     reported.steps
 }
 

@@ -18,9 +18,9 @@ use crate::versions::{ETCD, KUBERNETES};
 /// The suite of the hosts: Debian 13.
 pub const SUITE: &str = "trixie";
 
-/// The module's argument for a backup to the hosts. The apply that adds it takes the only snapshot.
+/// The module's argument for a backup without scheduled snapshots. The apply that adds it takes the last snapshot.
 pub const BACKUP: &str =
-    r#"backup = { schedule = "0 0 1 1 *", directory = "/srv/etcd", retention = { last = 2 } }"#;
+    r#"backup = { schedule = "0 0 1 1 *", retention = { last = 2 }, triggers = { now = "1" } }"#;
 
 /// The module's argument that restores the snapshot of [`BACKUP`].
 pub const RESTORE: &str =

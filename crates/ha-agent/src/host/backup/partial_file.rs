@@ -7,6 +7,7 @@ use std::io::Write;
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use bytes::Bytes;
+use formats::backup::SPARE;
 use rustix::fs::{AtFlags, Mode, OFlags, fstat, fsync, openat, renameat, unlinkat};
 use rustix::io::Errno;
 use rustix::path::Arg;
@@ -26,8 +27,6 @@ use crate::host::transfer::Transfer;
 const PART: &str = ".part";
 /// The time in seconds after its last write from which a temporary file on a share counts as abandoned.
 const ABANDONED_AFTER: i64 = 3600;
-/// The disk space that must remain free after a snapshot is written. etcd allocates WAL files of this size (`SegmentSizeBytes`).
-pub(crate) const SPARE: u64 = 64 << 20;
 
 /// A temporary file, which is removed on drop unless it has been renamed to its final name.
 #[derive(Debug)]
@@ -150,7 +149,7 @@ pub(crate) fn unique(name: &str) -> String {
 
 /// Removes abandoned temporary files. A file that is still being written is locked. The lock of another host may not show on a share, so
 /// a file there must also be old.
-fn remove_leftovers(directory: &OwnedFd, path: &HostPath) -> Result<(), AgentError> {
+pub(super) fn remove_leftovers(directory: &OwnedFd, path: &HostPath) -> Result<(), AgentError> {
     let is_part = |it: &String| it.starts_with(OWN) && it.ends_with(PART);
     let all = names(directory).map_err(AgentError::failed(format!("list {path}")))?;
     for name in all.into_iter().filter(is_part) {

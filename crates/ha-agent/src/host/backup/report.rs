@@ -13,6 +13,7 @@ use formats::backup::{
 use rustix::fs::{FlockOperation, Mode, flock};
 
 use super::blocking;
+use super::history::Room;
 use crate::error::{AgentError, chain};
 use crate::host::files::owner::Owner;
 use crate::host::files::path_handle::{HostPath, PathHandle, Root};
@@ -72,6 +73,16 @@ impl Reporter<'_> {
             activity.cover(covers);
         })
         .await;
+    }
+
+    /// Records whether the disk has room for the history that the retention asks for.
+    pub(super) async fn history_trimmed(self, room: Room) {
+        let short_history = match room {
+            Room::Exhausted => Some(self.settings.fingerprint()),
+            Room::Tight => return,
+            Room::Ample => None,
+        };
+        self.record(move |activity| activity.short_history = short_history).await;
     }
 
     /// Records that this host's snapshot of `slot` succeeded, but that another host's snapshot was kept instead.

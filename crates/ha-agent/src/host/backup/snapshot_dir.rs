@@ -4,17 +4,19 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Write as _;
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 
 use agent_api::Record;
 use formats::backup::{
-    DirectoryFault, Found, MAX_MANIFEST, Manifest, Selection, disk_record, own, together,
+    DirectoryFault, Found, MAX_MANIFEST, Manifest, Selection, Settings, disk_record, own, together,
 };
 use formats::disk::Disk;
 use rustix::fs::{AtFlags, Mode, OFlags, openat, statat, unlinkat};
 use rustix::io::Errno;
 
+use super::blocking;
 use crate::error::AgentError;
-use crate::host::backup::partial_file::{Part, unique};
+use crate::host::backup::partial_file::{Part, remove_leftovers, unique};
 use crate::host::facts::disk;
 use crate::host::files::directory::names;
 use crate::host::files::flock::try_lock;
@@ -41,6 +43,16 @@ pub(crate) fn list_directory(
     let path = HostPath::parse(directory.as_bytes())?;
     find_disk(root, &path)?;
     SnapshotDir::open(root, &path)?.map_or(Ok(Vec::new()), |opened| opened.list(root, of))
+}
+
+/// Returns true if this host keeps its own snapshot of each slot.
+pub(crate) async fn is_on_every_member(
+    root: &Arc<Root>,
+    settings: &Settings,
+) -> Result<bool, AgentError> {
+    let (root, directory) = (Arc::clone(root), settings.directory.clone());
+    let disk = blocking(move || Ok(disk::observe(&root, directory.as_bytes()))).await?;
+    Ok(settings.is_on_every_member(disk.is_share))
 }
 
 /// An open backup directory.
@@ -84,6 +96,15 @@ pub(crate) fn note_disk(root: &Root, path: &HostPath) -> Result<(), AgentError> 
 }
 
 impl SnapshotDir {
+    pub(super) fn path(&self) -> &HostPath {
+        &self.path
+    }
+
+    /// Removes the temporary files of killed processes.
+    pub(super) fn remove_leftovers(&self) -> Result<(), AgentError> {
+        remove_leftovers(&self.directory, &self.path)
+    }
+
     /// Locks the directory until this value is dropped. Returns false if someone else has the lock.
     pub(super) fn try_lock(&self) -> Result<bool, AgentError> {
         try_lock(&self.directory).map_err(AgentError::failed(format!("lock {}", self.path)))
@@ -238,9 +259,8 @@ impl SnapshotDir {
 #[allow(clippy::disallowed_methods, reason = "a test reads files")]
 pub(crate) mod tests {
     use std::fs;
-    use std::sync::Arc;
 
-    use formats::backup::{Schedule, Settings};
+    use formats::backup::Schedule;
     use serde_json::json;
     use sha256::{Sha256, hex};
     use tempfile::TempDir;

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use clients::etcd::{Api, CoverKey, DataHash, StatusResponse};
 use formats::backup::{
-    Compression, KeyValueHash, Manifest, Schedule, Settings, UnixSeconds, stamp, surplus,
-    trusted_until,
+    Compression, KeyValueHash, Manifest, Schedule, Settings, UnixSeconds, stamp,
 };
 use formats::consumers::Consumers;
 use sha256::hex;
@@ -19,9 +18,11 @@ use tokio::time::sleep;
 
 use super::blocking;
 use super::encoding::encode;
+use super::history::History;
 use super::member::{Connection, connect, is_superseded, past, record_cover, superseded_error};
-use super::private_dir::private_directory;
-use super::snapshot_dir::{SnapshotDir, note_disk};
+use super::private_dir::{private_directory, private_path};
+use super::report::Reporter;
+use super::snapshot_dir::{SnapshotDir, is_on_every_member, note_disk};
 use crate::error::{AgentError, chain};
 use crate::host::backup::partial_file::{Part, unique};
 use crate::host::backup::snapshot::{Intact, WAITING, receive, send, snapshot_error};
@@ -31,9 +32,12 @@ use crate::host::log::log;
 use crate::host::state::record::get_records;
 use crate::host::system::clock;
 
+/// The private directory for the plaintext of a snapshot that will be encrypted.
+const PLAINTEXT: &str = "plaintext";
+
 /// A verified snapshot in a temporary file, as the member sent it.
 pub(crate) struct Received {
-    snapshot_dir: SnapshotDir,
+    history: History,
     pub(super) raw: Part,
     /// True if `raw` is already in the snapshot directory, so that an uncompressed snapshot needs no copy.
     is_in_place: bool,
@@ -41,10 +45,8 @@ pub(crate) struct Received {
     encoded: Option<Encoded>,
     /// The manifest, with the size and digest of `raw` instead of those of the stored file.
     pub(crate) manifest: Manifest,
-    /// The latest time that was covered before this snapshot.
-    covered: Option<UnixSeconds>,
-    /// The settings that apply instead of the host's own, if those are superseded.
-    fallback: Option<Settings>,
+    /// True if the host's settings are superseded, so that `history` is on its own disk.
+    is_superseded: bool,
 }
 
 /// The verified stored form of a snapshot, in a temporary file.
@@ -68,16 +70,17 @@ pub(crate) enum Outcome {
 ///
 /// # Guarantees
 /// A stored snapshot has a correct digest, consistent pages, and every change that a quorum had committed when the call began. At most
-/// one host keeps a snapshot for a slot, unless `every_member` is set or the slot cannot be recorded in the cluster. An older snapshot is
-/// removed only when it exceeds the retention and a newer snapshot has been verified. If the settings have recipients, no plaintext is
-/// written to the snapshot directory. If they are superseded, nothing is written to their destination or removed from it.
+/// one host keeps a snapshot for a slot, unless every member keeps its own or the slot cannot be recorded in the cluster. An older
+/// snapshot is removed only when it exceeds the retention or the disk needs its space, and three newer ones have been verified. If the
+/// settings have recipients, no plaintext is written to the snapshot directory. If they are superseded, nothing is written to their
+/// destination or removed from it.
 pub(crate) async fn take(
     root: &Arc<Root>,
     settings: &Settings,
     schedule: &Schedule,
     slot: Option<UnixSeconds>,
 ) -> Result<Outcome, AgentError> {
-    let received = Box::pin(request(root, settings, slot, None)).await?;
+    let received = Box::pin(request(root, settings, schedule, slot, None)).await?;
     Box::pin(keep(root, settings, schedule, received)).await
 }
 
@@ -85,6 +88,7 @@ pub(crate) async fn take(
 pub(crate) async fn request(
     root: &Arc<Root>,
     settings: &Settings,
+    schedule: &Schedule,
     slot: Option<UnixSeconds>,
     scratch: Option<HostPath>,
 ) -> Result<Received, AgentError> {
@@ -98,9 +102,7 @@ pub(crate) async fn request(
     let key = CoverKey::of(&settings.name);
     // This linearizable read proves that there is a quorum, and returns the revision that the snapshot must reach.
     let before = api.cover(&key).await.map_err(|error| snapshot_error(endpoint, error))?;
-    let fallback = is_superseded(&api, settings).await?.then(|| settings.superseded());
-    let directory = &fallback.as_ref().unwrap_or(settings).directory;
-    let path = HostPath::parse(directory.as_bytes())?;
+    let is_superseded = is_superseded(&api, settings).await?;
     // Names have a resolution of one second, and a host cannot see the names in the directories of other hosts.
     if slot.is_none() && before.until == Some(clock::seconds()) {
         let elapsed = Duration::from_nanos((clock::now() % 1_000_000_000).unsigned_abs());
@@ -111,32 +113,32 @@ pub(crate) async fn request(
     let is_in_place = scratch.is_none() && !manifest.is_encrypted();
     // Compress during the transfer, unless a drill comes first and needs the disk space.
     let is_streamed = scratch.is_none() && manifest.compression != Compression::None;
-    let root = Arc::clone(root);
-    let name = unique(&format!("{}.raw", manifest.name));
-    let has_fallback = fallback.is_some();
-    let begin = move || {
-        if !has_fallback {
-            note_disk(&root, &path)?;
+    let begin = {
+        let (root, schedule, manifest) = (Arc::clone(root), schedule.clone(), manifest.clone());
+        let settings = settings.clone();
+        move || {
+            let mut history = if is_superseded {
+                History::open(root, settings.superseded(), schedule, None)?
+            } else {
+                note_disk(&root, &HostPath::parse(settings.directory.as_bytes())?)?;
+                History::open(root, settings, schedule, past(before.until))?
+            };
+            let raw = raw_file(&mut history, &manifest, size, scratch.as_ref())?;
+            Ok((history, raw))
         }
-        let snapshot_dir = SnapshotDir::make(&root, &path)?;
-        let raw = match scratch {
-            Some(scratch) => SnapshotDir::make(&root, &scratch)?.part(&name, size)?,
-            None if is_in_place => snapshot_dir.part(&name, size)?,
-            None => plaintext_file(&root, &name, size)?,
-        };
-        Ok((snapshot_dir, raw))
     };
-    let (snapshot_dir, raw) = blocking(begin).await?;
+    let (history, raw) = blocking(begin).await?;
 
     let (sender, chunks) = mpsc::channel(WAITING);
     let sending = send(&api, endpoint, sender, None);
     let receiving = blocking(move || {
-        let encode_meanwhile =
-            |raw: &Growing<'_>| is_streamed.then(|| write_encoded(&snapshot_dir, raw, &manifest));
+        let encode_meanwhile = |raw: &Growing<'_>| {
+            is_streamed.then(|| write_encoded(&history.snapshot_dir, raw, &manifest))
+        };
         let (Intact { size, sha256, facts }, encoded) =
             receive(&raw, chunks, &manifest.name, before.revision, encode_meanwhile)?;
         Ok(Received {
-            snapshot_dir,
+            history,
             raw,
             is_in_place,
             encoded: encoded.transpose()?,
@@ -147,8 +149,7 @@ pub(crate) async fn request(
                 revision: facts.revision,
                 ..manifest
             },
-            covered: past(before.until),
-            fallback,
+            is_superseded,
         })
     });
     let (sent, received) = tokio::join!(sending, receiving);
@@ -159,6 +160,28 @@ pub(crate) async fn request(
         add_hash(&api, &mut received.manifest).await;
     }
     Ok(received)
+}
+
+/// Makes room for a snapshot of `size` bytes, and creates the file that receives it.
+fn raw_file(
+    history: &mut History,
+    manifest: &Manifest,
+    size: u64,
+    scratch: Option<&HostPath>,
+) -> Result<Part, AgentError> {
+    let name = unique(&format!("{}.raw", manifest.name));
+    if let Some(scratch) = scratch {
+        history.make_room(manifest, size, Some(scratch))?;
+        return SnapshotDir::make(&history.root, scratch)?.part(&name, size);
+    }
+    if manifest.is_encrypted() {
+        history.make_room(manifest, size, Some(&private_path(PLAINTEXT)?))?;
+        return plaintext_file(&history.root, &name, size);
+    }
+    let is_stored_as_is = manifest.compression == Compression::None;
+    let copy = if is_stored_as_is { None } else { Some(history.snapshot_dir.path().clone()) };
+    history.make_room(manifest, size, copy.as_ref())?;
+    history.snapshot_dir.part(&name, size)
 }
 
 /// Adds the member's hash of the data, with which a drill compares the restored data.
@@ -181,7 +204,10 @@ async fn describe(
 ) -> Result<Manifest, AgentError> {
     let taken = clock::seconds();
     // The snapshots that several members take for one slot differ, so their names must differ too.
-    let named_after = slot.filter(|_| !settings.every_member).unwrap_or(taken);
+    let named_after = match slot {
+        Some(slot) if !is_on_every_member(root, settings).await? => slot,
+        _ => taken,
+    };
     let manifest = Manifest {
         name: format!("{}{}", settings.prefix(), stamp(named_after)),
         cluster: settings.cluster.name.clone(),
@@ -206,7 +232,7 @@ async fn describe(
 
 /// Creates a file without a name in the agent's private directory, so that not even a crash leaves plaintext behind.
 fn plaintext_file(root: &Root, name: &str, size: u64) -> Result<Part, AgentError> {
-    let (_, path) = private_directory(root, "plaintext")?;
+    let (_, path) = private_directory(root, PLAINTEXT)?;
     let part = SnapshotDir::make(root, &path)?.part(name, size)?;
     part.unlink()?;
     Ok(part)
@@ -217,27 +243,25 @@ pub(crate) async fn keep(
     root: &Arc<Root>,
     settings: &Settings,
     schedule: &Schedule,
-    mut received: Received,
+    received: Received,
 ) -> Result<Outcome, AgentError> {
-    let (covered, fallback) = (received.covered, received.fallback.take());
-    let (snapshot_dir, manifest) = blocking(move || store(received)).await?;
-    if let Some(fallback) = fallback {
-        let place = format!("{}/{}", fallback.directory, manifest.file());
-        let (root, schedule, taken) = (Arc::clone(root), schedule.clone(), Some(manifest.taken));
-        blocking(move || apply_retention(&root, &snapshot_dir, &fallback, &schedule, taken))
-            .await?;
+    let is_superseded = received.is_superseded;
+    let (history, manifest) = blocking(move || store(received)).await?;
+    if is_superseded {
+        let place = format!("{}/{}", history.settings.directory, manifest.file());
+        blocking(move || history.trim(&manifest)).await?;
         return Ok(Outcome::SetAside(superseded_error(&format!("its snapshot stays at {place}"))));
     }
     // With a store, the slot is recorded only after the upload. Until then, another host may take a snapshot too.
     let is_covered = settings.store.is_none() && !record_cover(root, settings, &manifest).await;
-    let root = Arc::clone(root);
-    let settings = settings.clone();
-    if is_covered && manifest.slot.is_some() && !settings.every_member {
+    if is_covered && manifest.slot.is_some() && !is_on_every_member(root, settings).await? {
+        let History { root, snapshot_dir, settings, .. } = history;
         return blocking(move || discard_duplicate(&root, &snapshot_dir, &settings, &manifest))
             .await;
     }
-    let schedule = schedule.clone();
-    blocking(move || apply_retention(&root, &snapshot_dir, &settings, &schedule, covered)).await?;
+    let stored = manifest.clone();
+    let room_left = blocking(move || history.trim(&stored)).await?;
+    Reporter { root, settings, schedule }.history_trimmed(room_left).await;
     Ok(Outcome::Stored(Box::new(manifest)))
 }
 
@@ -254,20 +278,6 @@ fn discard_duplicate(
         }
     }
     Ok(Outcome::OnOtherHost)
-}
-
-/// Removes the snapshots that exceed the retention. `covered` is the latest time that was covered before the new snapshot.
-fn apply_retention(
-    root: &Root,
-    snapshot_dir: &SnapshotDir,
-    settings: &Settings,
-    schedule: &Schedule,
-    covered: Option<UnixSeconds>,
-) -> Result<(), AgentError> {
-    let all = snapshot_dir.list(root, settings.selection())?;
-    let trusted = trusted_until(schedule, covered, clock::seconds());
-    surplus(&settings.retention, schedule, &all, trusted)
-        .try_for_each(|snapshot| snapshot_dir.forget(snapshot))
 }
 
 /// Returns the encryption keys listed in this host's record of the cluster's consumers. The result is empty if the record is missing or
@@ -298,24 +308,25 @@ fn write_encoded(
     Ok(Encoded { part, sha256, size })
 }
 
-/// Stores a received snapshot with its manifest, and returns the directory and the completed manifest.
-fn store(received: Received) -> Result<(SnapshotDir, Manifest), AgentError> {
-    let Received { snapshot_dir, raw, is_in_place, encoded, manifest, .. } = received;
+/// Stores a received snapshot with its manifest, and returns the history and the completed manifest.
+fn store(received: Received) -> Result<(History, Manifest), AgentError> {
+    let Received { history, raw, is_in_place, encoded, manifest, .. } = received;
+    let snapshot_dir = &history.snapshot_dir;
     let Encoded { part, sha256, size } = match encoded {
         Some(encoded) => encoded,
         None if is_in_place => {
-            return snapshot_dir.keep_new(&raw, &manifest).map(|stored| (snapshot_dir, stored));
+            return snapshot_dir.keep_new(&raw, &manifest).map(|stored| (history, stored));
         }
         None => {
             let raw = Growing::complete(raw.file());
             let raw = raw.map_err(AgentError::failed(format!("read {}", manifest.name)))?;
-            write_encoded(&snapshot_dir, &raw, &manifest)?
+            write_encoded(snapshot_dir, &raw, &manifest)?
         }
     };
     // Remove the raw file first, so that the kernel does not write it to the disk.
     drop(raw);
     let manifest = Manifest { sha256: hex(&sha256), size, ..manifest };
-    snapshot_dir.keep_new(&part, &manifest).map(|stored| (snapshot_dir, stored))
+    snapshot_dir.keep_new(&part, &manifest).map(|stored| (history, stored))
 }
 
 #[cfg(test)]
@@ -352,11 +363,16 @@ mod tests {
         assert_eq!(std::fs::read_dir(private).unwrap().count(), 0);
         let manifest = Manifest { name: "p.n.1".to_owned(), ..Manifest::empty() };
         let manifest = manifest.encrypted_to(vec![recipient.to_owned()]);
-        let path = HostPath::parse(b"/srv/backups").unwrap();
-        let snapshot_dir = SnapshotDir::make(&at.root, &path).unwrap();
-        let (is_in_place, encoded, covered) = (false, None, None);
-        let received =
-            Received { fallback: None, snapshot_dir, raw, is_in_place, encoded, manifest, covered };
+        let (settings, schedule) = settings();
+        let history = History::open(Arc::clone(&at.root), settings, schedule, None).unwrap();
+        let received = Received {
+            history,
+            raw,
+            is_in_place: false,
+            encoded: None,
+            manifest,
+            is_superseded: false,
+        };
         let (_, stored) = store(received).unwrap();
         assert_eq!(at.files(), [stored.file(), "p.n.1.json".to_owned()]);
         let bytes = std::fs::read(at.dir.path().join("srv/backups").join(stored.file())).unwrap();

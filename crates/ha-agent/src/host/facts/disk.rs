@@ -14,6 +14,7 @@ use crate::error::AgentError;
 use crate::host::files::mount::is_mount_point;
 use crate::host::files::path_handle::{HostPath, Root};
 use crate::host::files::patience::within;
+use crate::host::files::share::is_shared;
 
 /// The time in which a file system must answer. A refresh has 30 s for all its calls.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -47,11 +48,15 @@ fn observe_disk(root: &Root, path: &HostPath) -> Result<Disk, AgentError> {
     let (mount, device) = mounted(&about, &system::read("/proc/self/mountinfo")?);
     let is_root = path.split().is_none();
     let handle = if is_root { None } else { root.find(path)? };
+    let mount = inside(root.prefix(), &mount);
+    // A root file system on NFS belongs to one host, and so does a local disk that a FUSE driver mounts.
+    let is_share = is_shared(&directory) && mount != b"/" && !device.starts_with("/dev/");
     Ok(Disk {
+        is_share,
         total: space.f_blocks.saturating_mul(space.f_frsize),
         available: space.f_bavail.saturating_mul(space.f_frsize),
         used: space.f_blocks.saturating_sub(space.f_bfree).saturating_mul(space.f_frsize),
-        mount: inside(root.prefix(), &mount).into(),
+        mount: mount.into(),
         device,
         is_read_only: space.f_flag.contains(StatVfsMountFlags::RDONLY),
         is_mount_point: handle.map(|it| is_mount_point(&it)).transpose()?.unwrap_or_default(),

@@ -2,10 +2,15 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileExt as _;
 use std::panic::resume_unwind;
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread;
+
+use formats::backup::SPARE;
+
+use super::space::available;
 
 /// Readers are woken once this many new bytes are written.
 const STEP: u64 = 1 << 20;
@@ -24,7 +29,7 @@ struct Extent {
     is_final: bool,
 }
 
-/// The writer of a [`Growing`] file. Readers reach the end of the file once it is dropped.
+/// The writer of a [`Growing`] file. Readers reach the end of the file once it is dropped. It fails before it fills the disk.
 #[derive(Debug)]
 pub(crate) struct Writer<'a> {
     of: &'a Growing<'a>,
@@ -70,6 +75,10 @@ impl Write for Writer<'_> {
         let written = self.of.file.write_at(bytes, self.size)?;
         self.size += written as u64;
         if self.announced + STEP <= self.size {
+            // The size of a compressed file is not known in advance, and others write to the disk too.
+            if available(self.of.file.as_fd()) < SPARE {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
             self.announced = self.size;
             self.of.announce(Extent { size: self.size, is_final: false });
         }

@@ -76,7 +76,7 @@ async fn take_now(
     }
     let began = clock::now();
     let stored = async {
-        let mut received = Box::pin(request(root, settings, None, None)).await?;
+        let mut received = Box::pin(request(root, settings, schedule, None, None)).await?;
         received.manifest.before_upgrade = upgrade;
         let taken = Box::pin(keep(root, settings, schedule, received)).await?;
         deliver(root, settings, schedule, taken).await

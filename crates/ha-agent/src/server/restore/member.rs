@@ -8,12 +8,12 @@ use agent_api::run_reply::End;
 use agent_api::run_request::Program;
 use agent_api::{PrepareMemberRequest, RunRequest};
 use bytes::Bytes;
+use formats::backup::SPARE;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, chownat, fsync, openat, statat};
 use rustix::path::Arg;
 
 use super::temp_file::has_digest;
 use crate::error::AgentError;
-use crate::host::backup::partial_file::SPARE;
 use crate::host::files::mount::{PREPARED, sibling};
 use crate::host::files::owner::Owner;
 use crate::host::files::path_handle::{HostPath, Root};

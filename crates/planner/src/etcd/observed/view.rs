@@ -114,8 +114,17 @@ impl<'a> View<'a> {
         others.find(|it| it.peer_urls.contains(&url))
     }
 
+    /// Returns the step that saves a snapshot on `from`, and on a second member that stays, so that it survives the loss of one host.
     pub(crate) fn snapshot(&self, from: &Name) -> Step {
-        Step::Snapshot { from: from.clone(), cluster: self.desired.name.clone() }
+        let others = self.member_views.iter().filter(|it| it.has_data && it.name != from);
+        let second = others
+            .filter_map(|it| Some((it.name, it.member?)))
+            .filter(|(_, member)| self.is_reliable(member))
+            .min_by_key(|(_, member)| member.is_leader());
+        let mut hosts = vec![from.clone()];
+        hosts.extend(second.map(|(name, _)| name.clone()));
+        hosts.sort();
+        Step::Snapshot { hosts, cluster: self.desired.name.clone() }
     }
 
     /// Returns a healthy, desired voter other than `other_than`, to take over leadership or provide a snapshot. Prefers followers, in

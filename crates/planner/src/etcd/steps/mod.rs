@@ -59,8 +59,8 @@ pub enum Step {
     Purge { host: Name },
     /// Announce a member's new peer URL to the cluster.
     UpdatePeerUrl { host: Name, member: MemberId, peer_url: PeerUrl },
-    /// Take a snapshot, verify it, and store it on the member's host.
-    Snapshot { from: Name, cluster: ClusterName },
+    /// Take a snapshot of each of these members, verify it, and store it on the member's host.
+    Snapshot { hosts: Vec<Name>, cluster: ClusterName },
     /// Force a Raft snapshot, so that members no longer replay log entries from 3.5, which 3.7 cannot read.
     ForceRaftSnapshot { hosts: Vec<Name>, version: Version },
     /// Lower the version of the cluster to this minor version, so that the members convert their data for it.
@@ -176,6 +176,7 @@ impl crate::Step for Step {
             | Self::Bootstrap { hosts }
             | Self::RecordFormed { hosts }
             | Self::Start { hosts }
+            | Self::Snapshot { hosts, .. }
             | Self::ForceRaftSnapshot { hosts, .. }
             | Self::Rewrite { hosts }
             | Self::CorrectOwner { hosts }
@@ -193,8 +194,7 @@ impl crate::Step for Step {
             | Self::Decommission { host }
             | Self::Purge { host }
             | Self::UpdatePeerUrl { host, .. }
-            | Self::MoveLeader { to: host, .. }
-            | Self::Snapshot { from: host, .. } => vec![host.as_str()],
+            | Self::MoveLeader { to: host, .. } => vec![host.as_str()],
             Self::DropLearner { host, .. }
             | Self::Defragment { host, .. }
             | Self::RemoveMember { host, .. } => host.iter().map(Name::as_str).collect(),
@@ -281,8 +281,8 @@ impl fmt::Display for Step {
             Self::UpdatePeerUrl { host, peer_url, .. } => {
                 write!(f, "change the peer URL of {host} to {peer_url}")
             }
-            Self::Snapshot { from, cluster } => {
-                write!(f, "save a verified snapshot on {from} in {}", snapshots(cluster))
+            Self::Snapshot { hosts, cluster } => {
+                write!(f, "save a verified snapshot on {} in {}", List(hosts), snapshots(cluster))
             }
             Self::ForceRaftSnapshot { hosts, version } => write!(
                 f,

@@ -119,7 +119,7 @@ async fn drill_new(reporter: Reporter<'_>) -> Result<Manifest, AgentError> {
         let size = read_cover(root, settings).await?.0.db_size;
         scratch.require(size.unsigned_abs().saturating_mul(2))?;
         let into = Some(scratch.path().clone());
-        let received = Box::pin(request(root, settings, None, into)).await?;
+        let received = Box::pin(request(root, settings, schedule, None, into)).await?;
         received.raw.replace(SNAPSHOT)?;
         let (manifest, version) = (&received.manifest, &received.manifest.etcd_version);
         Box::pin(etcd::restore_and_compare(root, settings, &scratch, manifest, version)).await?;

@@ -4,12 +4,12 @@ use std::fs::File;
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::time::Duration;
 
+use formats::backup::SPARE;
 use rustix::fs::{Mode, OFlags, fstat, mkdirat, openat};
 use rustix::io::Errno;
 use tokio::time::sleep;
 
 use crate::error::AgentError;
-use crate::host::backup::partial_file::SPARE;
 use crate::host::backup::private_dir::{private_directory, private_path};
 use crate::host::files::flock::try_lock;
 use crate::host::files::path_handle::{HostPath, Root};

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::os::fd::AsFd as _;
 
+use formats::backup::SPARE;
 use formats::backup::pages::Head;
 use formats::recovery::{Decryptor, FileKey, read_header};
 
@@ -13,7 +14,6 @@ use super::Stop;
 use super::database::{Database, describe};
 use super::format::Format;
 use crate::error::AgentError;
-use crate::host::backup::partial_file::SPARE;
 use crate::host::files::path_handle::{HostPath, Root};
 use crate::host::files::space::{available, full};
 use crate::server::restore::temp_file::Draft;
