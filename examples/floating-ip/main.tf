@@ -14,6 +14,8 @@
 #
 # where hosts.tfvars contains at least
 #
+#     recovery_recipients = ["age1…"]
+#
 #     hosts = {
 #       a = { address = "10.0.0.11", server_id = 4711 }
 #       b = { address = "10.0.0.12", server_id = 4712 }
@@ -51,8 +53,6 @@ module "control_plane" {
   kubernetes_version = "1.37.3"
   endpoint           = "${var.floating_ip}:6443"
 
-  etcd_defragmentation = { schedule = "0 3 * * 0" }
-
   # By default, etcd and API servers run on all hosts.
   hosts               = { for name, host in var.hosts : name => { address = host.address } }
   load_balancer_nodes = keys(var.hosts)
@@ -71,6 +71,7 @@ module "control_plane" {
     }
   }
 
+  recovery_recipients = var.recovery_recipients
   deletion_protection = var.deletion_protection
 }
 

@@ -42,15 +42,21 @@ variable "backup_bucket" {
   type        = object({ name = string, location = string })
 }
 
+variable "backup_keys" {
+  description = "S3 credentials for that bucket. Every control plane machine keeps a copy, so give them access to nothing else."
+  type        = object({ access_key = string, secret_key = string })
+  sensitive   = true
+  ephemeral   = true
+}
+
 variable "ssh_public_key" {
   description = "Public SSH key for new machines. Existing machines keep the key that they were created with."
   type        = string
 }
 
 variable "recovery_recipients" {
-  description = "age public keys to which the snapshots and the output `recovery_bundle` are encrypted. Without that bundle, the Secrets in a snapshot cannot be read once all control plane machines are lost."
+  description = "age public keys (`age1…`). A snapshot and the private key of one of them recover the cluster. Create a key with `age-keygen -o key.txt`, which prints the public key."
   type        = list(string)
-  default     = []
 }
 
 variable "deletion_protection" {

@@ -50,18 +50,12 @@ module "control_plane" {
   nodes                  = { for name in local.workers : name => local.hosts[name] }
   control_plane_as_nodes = true
 
-  # A machine is drained and hands over its work before Terraform destroys it.
-  prepare_machine_destroy = true
-
   load_balancer_nodes = local.control_plane
   virtual_ip          = { address = "${var.virtual_ip}/${var.network.prefix_length}", router_id = var.router_id }
 
   # Pods reach the API through the load balancers too, so that they notice a failed API server at once.
   service_through_load_balancer = true
 
-  etcd_defragmentation = { schedule = "0 3 * * 0" }
-
-  backup              = { schedule = "0 * * * *", directory = "/srv/etcd", every_member = true, retention = { last = 24, daily = 7 } }
   recovery_recipients = var.recovery_recipients
   deletion_protection = var.deletion_protection
 }
@@ -73,6 +67,6 @@ resource "ha_kubeconfig_file" "admin" {
 }
 
 output "recovery_bundle" {
-  description = "Keys of the control plane, encrypted to `recovery_recipients`. Keep a copy outside the cluster."
+  description = "Keys of the control plane, encrypted to `recovery_recipients`. Each snapshot contains them too."
   value       = module.control_plane.recovery_bundle
 }

@@ -2,7 +2,8 @@
 # virtual IP that clients use. It tolerates the loss of any one host.
 #
 #     terraform init
-#     terraform apply -var 'hosts={ a = "10.0.0.11", b = "10.0.0.12", c = "10.0.0.13" }' -var virtual_ip=10.0.0.100/24
+#     terraform apply -var 'hosts={ a = "10.0.0.11", b = "10.0.0.12", c = "10.0.0.13" }' -var virtual_ip=10.0.0.100/24 \
+#       -var 'recovery_recipients=["age1…"]'
 
 terraform {
   required_version = ">= 1.11"
@@ -33,8 +34,6 @@ module "control_plane" {
   # The load balancers listen on the virtual IP and the API servers on the address of their host, so both can use port 6443.
   endpoint = "${split("/", var.virtual_ip)[0]}:6443"
 
-  etcd_defragmentation = { schedule = "0 3 * * 0" }
-
   # By default, etcd and API servers run on all hosts.
   hosts                = { for name, address in var.hosts : name => { address = address } }
   load_balancer_nodes  = keys(var.hosts)
@@ -45,6 +44,7 @@ module "control_plane" {
   service_through_load_balancer = true
 
   lost_hosts          = var.lost_hosts
+  recovery_recipients = var.recovery_recipients
   deletion_protection = var.deletion_protection
 }
 

@@ -124,22 +124,22 @@ variable "nodes" {
 }
 
 variable "backup" {
-  description = "Scheduled etcd snapshots. The etcd hosts take them on the cron `schedule` and save them in a `store` from the provider's `object_stores`, or in a `directory` on each host. `retention` sets how many are kept. Any change to `triggers` takes a snapshot immediately. `every_member`, `encryption`, `restore_drill`, `metrics_directory` and `on_failure` are those of `ha_etcd_backup`. Default: no snapshots."
+  description = "Scheduled etcd snapshots. By default, every member takes one each hour in `/srv/etcd`, and keeps the last 24 and one of each of the last 7 days. `null` turns them off. With a `store` from the provider's `object_stores`, they go to a bucket, encrypted to `recovery_recipients`; `encryption = { recipients = [] }` leaves them unencrypted. Any change to `triggers` takes a snapshot immediately. All fields are those of `ha_etcd_backup`."
   type = object({
     name        = optional(string, "backup")
-    schedule    = string
+    schedule    = optional(string)
     time_zone   = optional(string)
     store       = optional(string)
     directory   = optional(string)
     compression = optional(string)
     triggers    = optional(map(string))
-    retention = object({
+    retention = optional(object({
       last    = optional(number)
       hourly  = optional(number)
       daily   = optional(number)
       weekly  = optional(number)
       monthly = optional(number)
-    })
+    }))
     every_member      = optional(bool)
     encryption        = optional(object({ recipients = list(string) }))
     restore_drill     = optional(object({ schedule = string }))
@@ -147,14 +147,13 @@ variable "backup" {
     on_failure        = optional(object({ command = list(string) }))
     timeouts          = optional(object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) }))
   })
-  default = null
+  default = {}
 }
 
 variable "recovery_recipients" {
-  description = "age public keys (`age1…`) to which the output `recovery_bundle` is encrypted. Keep a copy of that output outside the cluster. While the list is empty, a plan that creates or changes the control plane shows a warning."
+  description = "age public keys (`age1…`) to which the keys of the control plane are encrypted. A snapshot and the private key of one of them recover the cluster. A plan fails until you set this. With `[]`, the keys exist only on the hosts."
   type        = list(string)
-  default     = []
-  nullable    = false
+  default     = null
 }
 
 variable "lost_hosts" {
@@ -165,7 +164,7 @@ variable "lost_hosts" {
 }
 
 variable "deletion_protection" {
-  description = "If `true`, the etcd cluster and the control plane cannot be destroyed, and so neither can the module. Workers and node pools can still be removed, and are drained first."
+  description = "If `true`, the etcd cluster and the control plane cannot be destroyed, and so neither can the module. A host without `instance_id` whose address becomes unknown counts as destroyed, and a plan that would lose too many is refused. Workers and node pools can still be removed, and are drained first."
   type        = bool
   default     = true
   nullable    = false
@@ -212,7 +211,7 @@ variable "control_plane_nodes" {
 variable "prepare_machine_destroy" {
   description = "If true, a machine is checked, drained and taken out of service before Terraform destroys it; see `ha_machines`. That needs its `instance_id`. Switching this on or off disturbs nothing."
   type        = bool
-  default     = false
+  default     = true
   nullable    = false
 }
 
@@ -336,9 +335,10 @@ variable "etcd_auto_compaction_retention" {
 }
 
 variable "etcd_defragmentation" {
-  description = "Scheduled defragmentation of etcd, one member at a time, such as `{ schedule = \"0 3 * * 0\" }`. A member is left alone if less than `min_free_percent` of its database file is free. Default: no scheduled defragmentation."
+  description = "Defragmentation of etcd, one member at a time. By default, the hosts free space when etcd nears or reaches its quota; `{ automatic = false }` turns that off. A schedule, such as `{ schedule = \"0 3 * * 0\" }`, also defragments each member with at least `min_free_percent` of free space in its database file."
   type = object({
-    schedule         = string
+    automatic        = optional(bool)
+    schedule         = optional(string)
     time_zone        = optional(string)
     min_free_percent = optional(number)
   })
@@ -1090,7 +1090,7 @@ variable "migrate_from" {
 }
 
 variable "on_destroy" {
-  description = "Handling of data and keys on destroy: `keep` renames them and leaves them on the hosts, `purge` deletes them."
+  description = "Handling of data and keys on destroy: `keep` renames them and leaves them on the hosts, `purge` deletes them. `purge` also deletes the etcd data of a host that leaves the cluster."
   type        = string
   default     = "keep"
   nullable    = false

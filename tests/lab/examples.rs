@@ -30,6 +30,7 @@ pub(crate) fn example<'a>(on: &'a Cluster, dir: &'a str, hosts: &[(&str, usize)]
     it.variables.insert("ssh_private_key_file", on.lab.key().display().to_string());
     it.variables.insert("ssh_known_hosts_file", on.lab.known_hosts().display().to_string());
     it.variables.insert("kubeconfig", cluster.at.path("kubeconfig").display().to_string());
+    it.variables.insert("recovery_recipients", "[]".to_owned());
     it.variables.insert("deletion_protection", "false".to_owned());
     it
 }
@@ -63,7 +64,7 @@ pub(crate) fn leaves_what_is_documented(lab: &Lab, host: usize, before: &BTreeSe
     let records = "/var/lib/ha-agent/records/";
     assert!(!left.iter().any(|it| it.starts_with(records)), "h{host} has records: {left:?}");
     // The patterns exclude the distribution's own HAProxy and keepalived units.
-    let running = "pgrep -l '^(etcd|kube-|ha-agent)'; systemctl list-units --plain --no-legend 'haproxy-*' 'keepalived-*' 'etcd-*' 'renew-*' || true";
+    let running = "pgrep -l '^(etcd|kube-|ha-agent)'; systemctl list-units --plain --no-legend 'haproxy-*' 'keepalived-*' 'etcd-*' 'renew-*' 'defragment-*' || true";
     // The agent of the last run may still be exiting.
     until("nothing runs", || lab.ssh(host, running).is_empty().then_some(()));
 }

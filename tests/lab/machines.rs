@@ -92,6 +92,8 @@ module "cluster" {{
   kubernetes_version = "{KUBERNETES}"
   endpoint           = local.endpoint
 
+  recovery_recipients = []
+
   hosts = {{ for key, it in terraform_data.machine : key => {{ address = it.output, instance_id = it.id }} }}
 
   load_balancer_nodes = keys(local.machines)
@@ -104,6 +106,9 @@ module "cluster" {{
   rotations           = {{ ca = {ca} }}
   trust_previous_ca   = {trusts_previous_ca}
   deletion_protection = false
+
+  # The machines go without a drain. `leaving` tests the default.
+  prepare_machine_destroy = false
 }}
 
 resource "helm_release" "flannel" {{

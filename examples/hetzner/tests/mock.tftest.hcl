@@ -44,6 +44,7 @@ override_resource {
 variables {
   admin_cidrs    = ["198.51.100.0/24"]
   backup_bucket  = { name = "example-backups", location = "fsn1" }
+  backup_keys    = { access_key = "access", secret_key = "secret" }
   ssh_public_key = "ssh-ed25519 AAAA first"
 
   machines = {
@@ -52,6 +53,8 @@ variables {
     c  = { role = "control-plane", location = "fsn1", address = "10.0.1.13", image = "debian-12" }
     w1 = { role = "worker", location = "fsn1", address = "10.0.1.21", image = "debian-12" }
   }
+
+  recovery_recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"]
 }
 
 run "plans_with_unknown_addresses" {

@@ -30,11 +30,14 @@ mock_provider "hcloud" {
 variables {
   admin_cidrs    = ["198.51.100.0/24"]
   backup_bucket  = { name = "example-backups", location = "fsn1" }
+  backup_keys    = { access_key = "access", secret_key = "secret" }
   ssh_public_key = "ssh-ed25519 AAAA first"
 
   machines = {
     a = { role = "control-plane", location = "fsn1", address = "10.0.1.11", image = "debian-12" }
   }
+
+  recovery_recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"]
 }
 
 run "plans_one_machine" {

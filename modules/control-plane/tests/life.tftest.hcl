@@ -17,6 +17,8 @@ variables {
   endpoint            = "api.example.test:6443"
   deletion_protection = false
   on_destroy          = "purge"
+
+  recovery_recipients = []
 }
 
 run "starts_on_one_host" {
@@ -37,7 +39,7 @@ run "starts_on_one_host" {
   }
 }
 
-run "adds_hosts_load_balancer_and_backup" {
+run "adds_hosts_and_load_balancer" {
   variables {
     hosts               = run.setup.hosts
     etcd_members        = ["a", "b", "c"]

@@ -21,6 +21,8 @@ variables {
   serving_private_keys_wo     = []
   webhook_kubeconfigs_wo      = {}
   registry_passwords_wo       = {}
+
+  recovery_recipients = []
 }
 
 run "plans_with_mocks" {
@@ -52,6 +54,15 @@ run "preinstalls_software_of_each_role" {
   assert {
     condition     = join(" ", keys(ha_preinstall.load_balancer[0].hosts)) == "a b" && ha_preinstall.load_balancer[0].load_balancer.keepalived
     error_message = "The packages with keepalived are not installed early on exactly the load balancer nodes."
+  }
+}
+
+run "prepares_machine_destroy_by_default" {
+  command = plan
+
+  assert {
+    condition     = length(ha_machines.this) == 1
+    error_message = "By default, machines are not taken out of service before Terraform destroys them."
   }
 }
 

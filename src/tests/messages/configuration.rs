@@ -116,6 +116,9 @@ pub(super) async fn of_etcd_clusters() -> Vec<String> {
         let [a, b, c] = ["10.0.0.11", "10.0.0.12", "10.0.0.13"].map(|at| machine(at, id));
         json!({"members": {"etcd-1": a, "etcd-2": b, "etcd-3": c}})
     };
+    let mut unprotected_purge = host(json!({"address": "?"}));
+    unprotected_purge["deletion_protection"] = false.into();
+    unprotected_purge["on_destroy"] = "purge".into();
     let rows = [
         (None, json!({"name": "Prod"})),
         (None, json!({"quota_backend_bytes": 16384})),
@@ -151,7 +154,7 @@ pub(super) async fn of_etcd_clusters() -> Vec<String> {
             restore(json!({"generation": 1, "file": "/a"})),
         ),
         (Some(three("i-1")), three("?")),
-        (Some(host(json!({"address": "10.0.0.11"}))), host(json!({"address": "?"}))),
+        (Some(host(json!({"address": "10.0.0.11"}))), unprotected_purge),
         (Some(json!({})), json!({"name": "other"})),
         (Some(json!({})), two(at("192.0.2.1", "192.0.2.1"), at("192.0.2.2", "192.0.2.2"))),
     ];
@@ -202,7 +205,8 @@ pub(super) async fn of_control_planes() -> Vec<String> {
         (None, rule("nonResourceURLs: [healthz]")),
         (None, rule("nonResourceURLs: [/healthz]\n  namespaces: [a]")),
         (None, rule("resources: [{group: apps/v1}]")),
-        (None, json!({"anonymous_paths": [], "recovery_recipients": []})),
+        (None, json!({"anonymous_paths": []})),
+        (None, json!({"recovery_recipients": null})),
         (None, login(json!({"claim_mappings": {"username": {}}}))),
         (None, authorizer(json!({"kubeconfig_wo": null}))),
         (None, authorizer(json!({"kubeconfig_wo": "users:\n\t- name: api"}))),
@@ -257,7 +261,6 @@ pub(super) async fn of_backups() -> Vec<String> {
     let rows = [
         (None, json!({})),
         (None, json!({"schedule": "@reboot"})),
-        (None, json!({"directory": null})),
         (None, json!({"store": "backups"})),
         (None, json!({"store": "backups", "directory": null, "every_member": true})),
         (None, json!({"retention": {}})),
@@ -270,7 +273,7 @@ pub(super) async fn of_backups() -> Vec<String> {
     for (prior, edit) in rows {
         found.extend(etcd_backup::tests::plan_of(prior.as_ref(), &edit).await);
     }
-    found.push(etcd_backup::tests::expiring_keys());
+    found.extend(etcd_backup::tests::unfit_keys());
     let (mut nameless, mut portless) = (applied(&json!({}), &[]).0, applied(&json!({}), &[]).0);
     nameless.name = Value::Null;
     if let Value::Known(cluster) = &mut portless.cluster {

@@ -34,6 +34,9 @@ module "control_plane" {
   etcd_version       = "@ETCD@"
   kubernetes_version = "@KUBERNETES@"
   endpoint           = "api.example.test:6443"
+
+  recovery_recipients = []
+
   hosts = {
     for at, name in ["a", "b", "c"] :
     name => { address = "127.20.0.2${at}", transport = "local", root = "/nonexistent/${name}" }
@@ -45,7 +48,7 @@ module "control_plane" {
 "#;
 
 /// The maximum number of lines in the first plan of [`THREE_HOSTS`], so that the plan cannot grow unnoticed.
-const MAX_LINES: usize = 570;
+const MAX_LINES: usize = 580;
 
 /// Returns true if HAProxy is installed. Otherwise prints a notice, or fails in CI.
 pub(super) fn has_haproxy() -> bool {
@@ -88,6 +91,7 @@ mod ci {
             let (usage, _) = usage.split_once("```").unwrap();
             fs::remove_file(on.path("provider.tf")).unwrap();
             on.config(usage);
+            fs::write(on.path("recovery.pub"), crate::control_plane::recovery::RECIPIENT).unwrap();
             symlink(repository.join("modules"), on.path("modules")).unwrap();
             for verb in ["get", "validate"] {
                 let mut command = on.bare();
@@ -172,7 +176,7 @@ mod soak {
         example.variables.insert("etcd_quota_backend_bytes", "1073741824".to_owned());
         example.apply_until_clean().prints("restart etcd on");
 
-        example.run_on_state("destroy", &["-auto-approve"]).succeeds().prints("8 destroyed");
+        example.run_on_state("destroy", &["-auto-approve"]).succeeds().prints("9 destroyed");
         assert_eq!(bind.shows("api", "A"), "-");
         for node in NODES.into_iter().chain(["front"]) {
             // The agent of a local host exits with the provider, and the engine does not wait for that.

@@ -185,14 +185,15 @@ module "cluster" {{
   kubernetes_version = "{KUBERNETES}"
   endpoint           = "{virtual_ip}:6443"
 
+  recovery_recipients = []
+
   hosts               = {{ for key in ["a", "b", "c"] : key => local.hosts[key] }}
   nodes               = {{ for key in ["d", "e"] : key => local.hosts[key] }}
   node_pool           = {pool}
   load_balancer_nodes = ["a", "b", "c"]
   virtual_ip          = {{ address = "{virtual_ip}/24", router_id = 71 }}
 
-  prepare_machine_destroy = true
-  deletion_protection     = false
+  deletion_protection = false
 }}
 
 resource "ha_kubeconfig_file" "admin" {{

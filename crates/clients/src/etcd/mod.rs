@@ -13,6 +13,7 @@ mod keys;
 mod last_snapshot;
 mod members;
 mod metrics;
+mod recovery_bundle;
 mod renewals;
 mod timing;
 
@@ -39,6 +40,7 @@ pub use self::health::{Health, health};
 pub use self::last_snapshot::{Cover, CoverKey};
 pub use self::members::{Member, Members};
 pub use self::metrics::{Transfers, snapshots_saved, transfers};
+pub use self::recovery_bundle::BundleEntry;
 pub use self::timing::election_timeout;
 
 /// Timeout for ordinary calls. etcd itself gives up after 7 s (`ReqTimeout` with the default election timeout).
@@ -283,6 +285,19 @@ impl Api {
         options.with_member(member);
         let cleared = client.alarm(AlarmAction::Deactivate, alarm, Some(options));
         ask("clear an alarm", cleared).await.map(drop)
+    }
+
+    /// Clears the NOSPACE alarm of every member that has raised it, and no other alarm.
+    ///
+    /// # Errors
+    /// A call fails or times out.
+    #[boxed]
+    pub async fn accept_writes(&self) -> Result<(), CallError> {
+        let alarms = self.alarms().await?.into_iter();
+        for full in alarms.filter(|it| it.alarm() == AlarmType::Nospace) {
+            self.disarm(full.member_id, AlarmType::Nospace).await?;
+        }
+        Ok(())
     }
 
     /// Compacts the key history up to `revision`. Returns once this member has finished the compaction, even if another request began it.

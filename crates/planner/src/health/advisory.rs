@@ -39,12 +39,22 @@ pub enum Advisory {
     NoBackup,
     /// Each snapshot of a backup is on the disk of only one host.
     SingleCopy,
+    /// The snapshots of a backup are only on the disks of the cluster's hosts.
+    LocalSnapshots,
+    /// These hosts have deleted snapshots for lack of disk space, which the retention would have kept.
+    ShortHistory(Vec<String>),
     /// The Service `kubernetes` leads straight to the API servers. That matters only in a cluster with nodes.
     DirectService,
     /// The control plane has no `recovery_recipients`.
     NoRecoveryBundle,
     /// The last apply of the control plane has left this work, for this cause. A plan shows it as drift.
     PostponedWork(ClusterWork, String),
+    /// The hosts of etcd have cleared the alarm NOSPACE by themselves, this long ago.
+    ClearedAlarm(String),
+    /// These hosts have defragmented a mostly empty database near its quota, the last of them this long ago.
+    ShrunkDatabase(Vec<String>, String),
+    /// This host does not take its step towards clearing the alarm NOSPACE, for this reason.
+    HinderedRecovery(String, String),
 }
 
 impl Advisory {
@@ -69,9 +79,14 @@ impl Advisory {
             Self::Suspended(host) => Some(format!("The host {host} is suspended")),
             Self::NoBackup
             | Self::SingleCopy
+            | Self::LocalSnapshots
+            | Self::ShortHistory(_)
             | Self::DirectService
             | Self::NoRecoveryBundle
-            | Self::PostponedWork(..) => None,
+            | Self::PostponedWork(..)
+            | Self::ClearedAlarm(_)
+            | Self::ShrunkDatabase(..)
+            | Self::HinderedRecovery(..) => None,
         }
     }
 
@@ -103,17 +118,30 @@ impl Advisory {
                 "It counts as a failed host, and no apply starts its services. `terraform-provider-ha resume HOST` puts it back into service."
             }
             Self::NoBackup => {
-                "Deleted or lost data cannot be restored. Set `backup` in the module, or add an `ha_etcd_backup`."
+                "Deleted or lost data cannot be restored. Remove `backup = null` from the module, or add an `ha_etcd_backup`."
             }
             Self::SingleCopy => {
-                "The leader's host takes them, so all may be lost with it. Set `every_member = true` in the backup, or use a `store`."
+                "The leader's host takes them, so all may be lost with it. Remove `every_member = false` from the backup, or use a `store`."
+            }
+            Self::LocalSnapshots => {
+                "They are lost if all hosts are. Copy them elsewhere too, or set a `store` in the backup."
+            }
+            Self::ShortHistory(_) => {
+                "Each new snapshot replaces an old one, so that etcd and the kubelet keep enough room. Enlarge the disk, lower `retention`, or set a `store` or another `directory` in the backup."
             }
             Self::DirectService => {
                 "If a host dies, their watches wait 45 s. Set `service_through_load_balancer = true` in the module, or `service_endpoints`."
             }
             Self::PostponedWork(work, _) => work.advice(),
+            Self::ClearedAlarm(_) => {
+                "Writes failed until then. Look for a client that often rewrites large objects, or raise `quota_backend_bytes`."
+            }
+            Self::ShrunkDatabase(..) => {
+                "If that recurs, look for a client that often rewrites large objects, or raise `quota_backend_bytes`."
+            }
+            Self::HinderedRecovery(..) => "It tries again within five minutes.",
             Self::NoRecoveryBundle => {
-                "If all nodes are lost, so are the CAs and the key of the Secrets. Set `recovery_recipients`, and keep a copy of `recovery_bundle`."
+                "If all nodes are lost, so are the CAs and the key of the Secrets. Add a key to `recovery_recipients`."
             }
         }
     }
@@ -146,11 +174,30 @@ impl fmt::Display for Advisory {
             Self::Suspended(host) => write!(f, "{host} is suspended"),
             Self::NoBackup => f.write_str("the cluster has no backup"),
             Self::SingleCopy => f.write_str("each snapshot is on the disk of only one host"),
+            Self::LocalSnapshots => {
+                f.write_str("the snapshots are only on the hosts of the cluster")
+            }
+            Self::ShortHistory(hosts) => write!(
+                f,
+                "the history of snapshots on {} is shorter than configured, for lack of disk space",
+                List(hosts)
+            ),
             Self::DirectService => {
                 f.write_str("pods reach the API servers without the load balancers")
             }
             Self::PostponedWork(work, cause) => {
                 write!(f, "{work}. {}", cause.trim_end_matches('.'))
+            }
+            Self::ClearedAlarm(ago) => {
+                write!(f, "etcd was full, and its hosts freed space and cleared the alarm {ago}")
+            }
+            Self::ShrunkDatabase(hosts, ago) => write!(
+                f,
+                "a mostly empty database neared the quota, and was defragmented on {} {ago}",
+                List(hosts)
+            ),
+            Self::HinderedRecovery(host, reason) => {
+                write!(f, "{host} does not free etcd's space by itself: {reason}")
             }
             Self::NoRecoveryBundle => f.write_str("the keys have no recovery bundle"),
         }

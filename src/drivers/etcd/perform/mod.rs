@@ -90,6 +90,9 @@ impl EtcdCluster<'_> {
             Step::Decommission { host } => {
                 self.clean(&BTreeSet::from([FleetKey::former(host)]), Data::Aside).await
             }
+            Step::Purge { host } => {
+                self.clean(&BTreeSet::from([FleetKey::former(host)]), Data::Deleted).await
+            }
             Step::UpdatePeerUrl { host, member, peer_url } => {
                 let address = self.layouts[host.as_str()].placement.address;
                 let keys = BTreeSet::from([FleetKey::current(host)]);
@@ -98,7 +101,7 @@ impl EtcdCluster<'_> {
                 let updated = api.update(member.0, peer_url.as_str()).await;
                 updated.map_err(request_error(host, "update the peer URL of an etcd member"))
             }
-            Step::Snapshot { from, .. } => self.snapshot(from).await,
+            Step::Snapshot { hosts, .. } => self.snapshot(hosts).await,
             Step::ForceRaftSnapshot { hosts, .. } => {
                 self.force_raft_snapshots(&Self::keys(hosts)).await
             }

@@ -10,7 +10,9 @@ async fn steps_when_full(edit: Json) -> Vec<String> {
     let private = PrivateState { is_full: true, ..PrivateState::default() };
     let reported = reported(Some(&json!({})), &edit, private).await;
     assert!(!reported.diags.has_errors(), "{:?}", reported.diags);
-    assert_eq!(reported.steps.last().map(String::as_str), Some(DISARM));
+    // A new quota also reaches the settings of the defragmentation service, after the repair.
+    let last = reported.steps.iter().rfind(|it| !it.starts_with("set up the defragmentation"));
+    assert_eq!(last.map(String::as_str), Some(DISARM));
     reported.steps
 }
 
@@ -27,12 +29,16 @@ async fn defragments_unless_quota_is_raised_enough() {
 #[tokio::test]
 async fn changes_schedule_without_restart() {
     let with = |schedule: &str| json!({"defragmentation": {"schedule": schedule}});
-    let set_up = ["set up scheduled defragmentation on a, b, c"];
-    let rows: [(Json, Json, &[&str]); 4] = [
+    let off = || json!({"defragmentation": {"automatic": false}});
+    let set_up = ["set up the defragmentation service on a, b, c"];
+    let rows: [(Json, Json, &[&str]); 7] = [
         (json!({}), with("@daily"), &set_up),
         (with("@daily"), with("@weekly"), &set_up),
         (with("@daily"), with("@daily"), &[]),
-        (with("@daily"), json!({}), &["remove scheduled defragmentation on a, b, c"]),
+        (with("@daily"), json!({}), &set_up),
+        (json!({}), json!({"defragmentation": {"automatic": true}}), &[]),
+        (json!({}), off(), &["remove the defragmentation service on a, b, c"]),
+        (off(), json!({}), &set_up),
     ];
     for (prior, edit, steps) in rows {
         let found = reported(Some(&prior), &edit, PrivateState::default()).await;

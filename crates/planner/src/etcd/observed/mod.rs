@@ -123,6 +123,8 @@ pub struct Facts {
     pub token: Option<Token>,
     /// True if the host's journal records that the cluster once had a quorum.
     pub is_formed: bool,
+    /// The cluster ID in the host's journal, which stays there while the data is moved aside or deleted.
+    pub cluster: Option<ClusterId>,
     /// The identity of the data in the data directory and the separate WAL directory, if there is any data.
     pub data: Option<Data>,
     /// The state of the etcd service.
@@ -152,7 +154,7 @@ pub struct Facts {
     pub data_free_space: Option<u64>,
     /// The paths of the copies of the database (`db.tmp.*`) that defragmentations have begun.
     pub database_copies: Vec<String>,
-    /// True if the service for scheduled defragmentation must be installed, updated, started or removed.
+    /// True if the defragmentation service must be installed, updated, started or removed.
     pub is_schedule_outdated: bool,
 }
 
@@ -287,6 +289,7 @@ impl Facts {
             owner: Owner::Unowned,
             token: None,
             is_formed: false,
+            cluster: None,
             data: None,
             unit: Unit::Absent,
             seeds: None,

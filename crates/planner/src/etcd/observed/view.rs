@@ -95,6 +95,11 @@ impl<'a> View<'a> {
         self.cluster.members.iter().any(|it| it.id == id)
     }
 
+    /// Returns true if a former host has our record, and no data of a listed member.
+    pub(crate) fn has_left(&self, facts: &Facts) -> bool {
+        facts.is_ours() && facts.data.is_none_or(|it| !self.lists(it.member))
+    }
+
     /// Returns the voters whose hosts are reachable but do not hold their data.
     pub(crate) fn absent(&self) -> impl Iterator<Item = (&MemberView<'a>, &'a Member)> {
         let member_views = self.member_views.iter().filter(|it| it.facts.is_some() && !it.has_data);
@@ -109,8 +114,17 @@ impl<'a> View<'a> {
         others.find(|it| it.peer_urls.contains(&url))
     }
 
+    /// Returns the step that saves a snapshot on `from`, and on a second member that stays, so that it survives the loss of one host.
     pub(crate) fn snapshot(&self, from: &Name) -> Step {
-        Step::Snapshot { from: from.clone(), cluster: self.desired.name.clone() }
+        let others = self.member_views.iter().filter(|it| it.has_data && it.name != from);
+        let second = others
+            .filter_map(|it| Some((it.name, it.member?)))
+            .filter(|(_, member)| self.is_reliable(member))
+            .min_by_key(|(_, member)| member.is_leader());
+        let mut hosts = vec![from.clone()];
+        hosts.extend(second.map(|(name, _)| name.clone()));
+        hosts.sort();
+        Step::Snapshot { hosts, cluster: self.desired.name.clone() }
     }
 
     /// Returns a healthy, desired voter other than `other_than`, to take over leadership or provide a snapshot. Prefers followers, in
@@ -132,7 +146,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns true for a serving voter that is not known to be corrupt.
-    fn is_reliable(&self, member: &Member) -> bool {
+    pub(crate) fn is_reliable(&self, member: &Member) -> bool {
         !member.is_learner && member.is_healthy() && !self.cluster.is_corrupt(member)
     }
 

@@ -1,5 +1,5 @@
-//! The last phase, which clients do not notice: renewal of expiring certificates, the schedule of defragmentation, and update of the
-//! host records.
+//! The last work on the members, which clients do not notice: renewal of expiring certificates, the defragmentation service, and update
+//! of the host records.
 
 use super::PhaseResult;
 use super::bootstrap::names_of;
@@ -8,7 +8,7 @@ use crate::etcd::observed::view::View;
 use crate::etcd::observed::{Certificates, Owner};
 use crate::etcd::steps::Step;
 
-/// Renews certificates, then updates the schedule and the records. etcd rereads certificates for each connection, so all hosts are
+/// Renews certificates, then updates that service and the records. etcd rereads certificates for each connection, so all hosts are
 /// renewed at once.
 pub(crate) fn next(view: &View) -> PhaseResult {
     let hosts: Vec<_> =

@@ -55,10 +55,12 @@ pub enum Step {
     MoveAside { host: Name },
     /// Stop a removed member, move its data aside, and wipe its copy of the CA.
     Decommission { host: Name },
+    /// Stop a removed member, and delete its data and its copy of the CA.
+    Purge { host: Name },
     /// Announce a member's new peer URL to the cluster.
     UpdatePeerUrl { host: Name, member: MemberId, peer_url: PeerUrl },
-    /// Take a snapshot, verify it, and store it on the member's host.
-    Snapshot { from: Name, cluster: ClusterName },
+    /// Take a snapshot of each of these members, verify it, and store it on the member's host.
+    Snapshot { hosts: Vec<Name>, cluster: ClusterName },
     /// Force a Raft snapshot, so that members no longer replay log entries from 3.5, which 3.7 cannot read.
     ForceRaftSnapshot { hosts: Vec<Name>, version: Version },
     /// Lower the version of the cluster to this minor version, so that the members convert their data for it.
@@ -77,7 +79,7 @@ pub enum Step {
     Defragment { label: String, member: MemberId, host: Option<Name> },
     /// Clear the alarm that makes the cluster refuse writes.
     AcceptWrites,
-    /// Install or update the service for scheduled defragmentation, or remove it if `is_enabled` is false.
+    /// Install or update the defragmentation service, or remove it if `is_enabled` is false.
     Schedule { hosts: Vec<Name>, is_enabled: bool },
     /// Store the applied spec in the hosts' records.
     Record { hosts: Vec<Name> },
@@ -158,7 +160,7 @@ impl crate::Step for Step {
             | Self::Defragment { .. }
             | Self::UpdatePeerUrl { .. } => Kind::Restart,
             Self::RemoveMember { .. } | Self::DropLearner { has_started: true, .. } => Kind::Remove,
-            Self::MoveAside { .. } | Self::Decommission { .. } | Self::Destroy { .. } => {
+            Self::MoveAside { .. } | Self::Decommission { .. } | Self::Purge { .. } | Self::Destroy { .. } => {
                 Kind::MoveAside
             }
         }
@@ -174,6 +176,7 @@ impl crate::Step for Step {
             | Self::Bootstrap { hosts }
             | Self::RecordFormed { hosts }
             | Self::Start { hosts }
+            | Self::Snapshot { hosts, .. }
             | Self::ForceRaftSnapshot { hosts, .. }
             | Self::Rewrite { hosts }
             | Self::CorrectOwner { hosts }
@@ -189,9 +192,9 @@ impl crate::Step for Step {
             | Self::Promote { host, .. }
             | Self::MoveAside { host }
             | Self::Decommission { host }
+            | Self::Purge { host }
             | Self::UpdatePeerUrl { host, .. }
-            | Self::MoveLeader { to: host, .. }
-            | Self::Snapshot { from: host, .. } => vec![host.as_str()],
+            | Self::MoveLeader { to: host, .. } => vec![host.as_str()],
             Self::DropLearner { host, .. }
             | Self::Defragment { host, .. }
             | Self::RemoveMember { host, .. } => host.iter().map(Name::as_str).collect(),
@@ -271,11 +274,15 @@ impl fmt::Display for Step {
                 f,
                 "stop etcd on {host} permanently and rename its data to `*.aside-*`: that machine is no longer a member"
             ),
+            Self::Purge { host } => write!(
+                f,
+                "stop etcd on {host} permanently and delete its data: that machine is no longer a member, and `on_destroy` is \"purge\""
+            ),
             Self::UpdatePeerUrl { host, peer_url, .. } => {
                 write!(f, "change the peer URL of {host} to {peer_url}")
             }
-            Self::Snapshot { from, cluster } => {
-                write!(f, "save a verified snapshot on {from} in {}", snapshots(cluster))
+            Self::Snapshot { hosts, cluster } => {
+                write!(f, "save a verified snapshot on {} in {}", List(hosts), snapshots(cluster))
             }
             Self::ForceRaftSnapshot { hosts, version } => write!(
                 f,
@@ -297,7 +304,7 @@ impl fmt::Display for Step {
             }
             Self::Schedule { hosts, is_enabled } => {
                 let verb = if *is_enabled { "set up" } else { "remove" };
-                write!(f, "{verb} scheduled defragmentation on {}", List(hosts))
+                write!(f, "{verb} the defragmentation service on {}", List(hosts))
             }
             Self::Compact { .. } => f.write_str("compact the history of all keys"),
             Self::Defragment { label, .. } => {
