@@ -128,7 +128,8 @@ impl Backups<'_> {
         let (run_config, layouts) = (&self.run_config, &self.layouts);
         let purged = self.fleet.some(keys, async |key, host| {
             remove_service(&host, &run_config.unit()).await?;
-            let (of, directory) = (run_config.selection(), run_config.directory());
+            let of = run_config.selection();
+            let directory = run_config.directory();
             host.remove(&superseded_directory(of.cluster, of.backup), true).await?;
             let is_of_other = |backup: &Backup| {
                 let Ok(Manifest { member, .. }) = Manifest::parse(&backup.manifest, &backup.name)

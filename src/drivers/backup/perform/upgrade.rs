@@ -76,8 +76,8 @@ pub(crate) async fn take_with_each_backup(fleet: &mut Fleet, cluster: &str) -> R
     if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
 }
 
-/// Takes a snapshot on each host that keeps its own, or else on the first host that can. Returns the errors of the hosts that have failed,
-/// unless the snapshot survives the loss of a host in spite of them.
+/// Takes a snapshot on each host that keeps its own, or else on the first host that can. Returns the errors of the hosts that have failed.
+/// Returns no errors if the snapshot has reached two hosts or a shared destination.
 async fn take(
     fleet: &mut Fleet,
     title: &str,

@@ -78,7 +78,8 @@ pub(crate) fn is_expected(
         return is_lost && (has_bundle || can_open_etcd_bundle(client, prior));
     }
     let is_restored = 0 < planned.etcd.or_default().generation.or_default();
-    has_bundle || is_restored && can_open_etcd_bundle(client, planned)
+    let has_restored_bundle = is_restored && can_open_etcd_bundle(client, planned);
+    has_bundle || has_restored_bundle
 }
 
 /// Marks the CAs as unknown for a recovery: a bundle may be from another phase of a CA rotation than the state.

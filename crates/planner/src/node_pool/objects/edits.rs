@@ -125,7 +125,8 @@ impl Object {
         let present_ranges = found.data.get(PROXY_SETTINGS).and_then(|it| pod_ranges(it));
         let follows_endpoint = present_ranges.is_some() && present_ranges == wanted_ranges;
         let edits_in = |file: &str| {
-            let server = embedded_server(file).filter(|_| follows_endpoint).unwrap_or_default();
+            let server =
+                if follows_endpoint { embedded_server(file).unwrap_or_default() } else { "" };
             file.replace(embedded_ca(file).unwrap_or_default(), "").replace(server, "")
         };
         let is_replaced = |(key, file): &(&String, &String)| {
