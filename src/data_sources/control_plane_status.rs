@@ -7,10 +7,11 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
+use tokio::time::timeout_at;
 
 use crate::attributes::control_plane_access::{ControlPlaneAccessModel, open};
 use crate::attributes::timestamp::timestamp;
-use crate::drivers::control_plane::{NodeReport, Report, status};
+use crate::drivers::control_plane::{NodeReport, Report, previous_ca_users};
 use crate::drivers::layer::Layer;
 use crate::provider::{Client, Ha, Unresolved};
 use crate::reports::health::{attributes, deadline};
@@ -32,7 +33,7 @@ model! {
         /// Problems of the services on the hosts, one sentence each, including warnings about disk space and expiry. Empty if everything
         /// is healthy.
         problems: Value<Vec<String>> = computed(),
-        /// True if every API server is ready, and the controller managers and schedulers each have a leader.
+        /// True if every API server is ready and accepts writes, and the controller managers and schedulers each have a leader.
         ready: Value<bool> = computed(),
         /// The nodes of `control_plane.hosts`, by name.
         nodes: Value<BTreeMap<String, ControlPlaneNodeStatusModel>> = computed(),
@@ -51,7 +52,7 @@ model! {
     pub(crate) struct ControlPlaneNodeStatusModel {
         /// True if the node's host answers.
         reachable: Value<bool> = computed(),
-        /// True if the node's API server reports that it is ready. Null if the host does not answer.
+        /// True if the node's API server is ready and accepts writes. Null if the host does not answer.
         ready: Value<bool> = computed(),
         /// Version of the node's API server.
         version: Value<String> = computed(),
@@ -79,22 +80,26 @@ impl DataSource for ControlPlaneStatus {
             match open(&model.control_plane, &Path::root("control_plane"), client) {
                 Ok((access, fleet)) => {
                     let layer = Layer::ControlPlane(access.clone());
-                    let (report, checked) = tokio::join!(
-                        status(&fleet, &access, by),
+                    let (ca_users, checked) = tokio::join!(
+                        timeout_at(by, previous_ca_users(&fleet, &access)),
                         client.checks.take_or_check(&layer, &fleet, by)
                     );
-                    (model.tolerated_failures, model.problems) = attributes(&checked.health);
+                    (model.tolerated_failures, model.problems) =
+                        attributes(&checked.reading.health);
                     let hosts = model.control_plane.or_default().hosts.or_default();
                     let zones =
                         zones::zones(hosts.iter().map(|(key, entry)| (key.as_str(), &entry.host)));
-                    model.tolerates_zone_failure = zones::tolerance(&zones, &checked.health);
-                    (report, checked.is_reported)
+                    model.tolerates_zone_failure =
+                        zones::tolerance(&zones, &checked.reading.health);
+                    model.previous_ca_users = ca_users.ok().flatten().into();
+                    (checked.reading.control_plane.unwrap_or_default(), checked.is_reported)
                 }
                 Err(Unresolved::Unknown(unknown)) => {
                     let report = unobserved(&model.control_plane);
                     update_state(&mut model, report);
                     let detail = format!("{unknown} is known only after apply.");
                     model.tolerated_failures = 0.into();
+                    model.previous_ca_users = Value::Null;
                     model.tolerates_zone_failure = Value::Null;
                     model.problems = vec![detail.clone()].into();
                     let warning = Diagnostic::warning(
@@ -124,9 +129,8 @@ fn unobserved(control_plane: &Value<ControlPlaneAccessModel>) -> Report {
 }
 
 fn update_state(model: &mut ControlPlaneStatusModel, report: Report) {
-    let Report { is_ready, nodes, controller_manager, scheduler, previous_ca_users } = report;
-    model.previous_ca_users = previous_ca_users.into();
-    model.ready = Value::Known(is_ready);
+    model.ready = Value::Known(report.is_ready());
+    let Report { nodes, controller_manager, scheduler } = report;
     model.controller_manager_leader = controller_manager.into();
     model.scheduler_leader = scheduler.into();
     let nodes = nodes.into_iter().map(|(key, it)| (key.to_string(), node(it)));
@@ -137,7 +141,7 @@ fn node(it: NodeReport) -> ControlPlaneNodeStatusModel {
     let NodeReport { is_reachable, is_ready, version, expires, .. } = it;
     ControlPlaneNodeStatusModel {
         reachable: Value::Known(is_reachable),
-        ready: is_reachable.then(|| is_ready == Some(true)).into(),
+        ready: is_reachable.then_some(is_ready).into(),
         version: version.into(),
         certificate_expires: expires.map(timestamp).into(),
     }
@@ -153,7 +157,7 @@ mod tests {
             node(NodeReport { is_reachable, is_ready, ..NodeReport::default() }).ready
         };
         assert_eq!(
-            [ready(false, None), ready(true, None), ready(true, Some(true))],
+            [ready(false, false), ready(true, false), ready(true, true)],
             [Value::Null, false.into(), true.into()]
         );
     }

@@ -10,7 +10,7 @@ use tfplugin::value::Value;
 
 use crate::attributes::etcd_access::{EtcdAccessModel, open};
 use crate::attributes::timestamp::timestamp;
-use crate::drivers::etcd::{MemberReport, Report, status};
+use crate::drivers::etcd::{MemberReport, Report};
 use crate::drivers::layer::Layer;
 use crate::provider::{Client, Ha, Unresolved};
 use crate::reports::health::{attributes, deadline};
@@ -82,17 +82,13 @@ impl DataSource for EtcdStatus {
         let by = deadline(context);
         let (report, is_reported) = match open(&model.cluster, &Path::root("cluster"), client) {
             Ok((access, fleet)) => {
-                let layer = Layer::Etcd(access.clone());
-                let (report, checked) = tokio::join!(
-                    status(&fleet, &access, by),
-                    client.checks.take_or_check(&layer, &fleet, by)
-                );
-                (model.tolerated_failures, model.problems) = attributes(&checked.health);
+                let checked = client.checks.take_or_check(&Layer::Etcd(access), &fleet, by).await;
+                (model.tolerated_failures, model.problems) = attributes(&checked.reading.health);
                 let hosts = model.cluster.or_default().hosts.or_default();
                 let zones =
                     zones::zones(hosts.iter().map(|(key, entry)| (key.as_str(), &entry.host)));
-                model.tolerates_zone_failure = zones::tolerance(&zones, &checked.health);
-                (report, checked.is_reported)
+                model.tolerates_zone_failure = zones::tolerance(&zones, &checked.reading.health);
+                (checked.reading.etcd.unwrap_or_default(), checked.is_reported)
             }
             Err(Unresolved::Unknown(unknown)) => {
                 let report = unobserved(&model.cluster);

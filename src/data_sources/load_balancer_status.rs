@@ -9,7 +9,7 @@ use tfplugin::value::Value;
 
 use crate::attributes::load_balancer_access::{BalancerAccessModel, open};
 use crate::drivers::layer::Layer;
-use crate::drivers::load_balancer::{Report, status};
+use crate::drivers::load_balancer::Report;
 use crate::provider::{Client, Ha, Unresolved};
 use crate::reports::health::{attributes, deadline};
 use crate::reports::{unusable_hosts, zones};
@@ -72,7 +72,7 @@ impl DataSource for LoadBalancerStatus {
         mut model: LoadBalancerStatusModel,
         context: &Context,
     ) -> Result<api::Answer<LoadBalancerStatusModel>, Diagnostics> {
-        let (name, id, fleet) = match open(&model.load_balancer, client) {
+        let (name, _, fleet) = match open(&model.load_balancer, client) {
             Ok(opened) => opened,
             Err(Unresolved::Unknown(unknown)) => {
                 update_state(&mut model, Report::default());
@@ -86,17 +86,13 @@ impl DataSource for LoadBalancerStatus {
             }
             Err(Unresolved::Invalid(error)) => return Err(error.into()),
         };
-        // Stop before the deadline: exceeding it would be an error, and this data source must not fail.
-        let limit = context.remaining() * 9 / 10;
-        let layer = Layer::LoadBalancer(name.clone());
-        let (report, checked) = tokio::join!(
-            status(&fleet, &name, &id, limit),
-            client.checks.take_or_check(&layer, &fleet, deadline(context))
-        );
-        (model.tolerated_failures, model.problems) = attributes(&checked.health);
+        let layer = Layer::LoadBalancer(name);
+        let checked = client.checks.take_or_check(&layer, &fleet, deadline(context)).await;
+        let report = checked.reading.load_balancer.unwrap_or_default();
+        (model.tolerated_failures, model.problems) = attributes(&checked.reading.health);
         let hosts = model.load_balancer.or_default().hosts.or_default();
         let zones = zones::zones(hosts.iter().map(|(key, entry)| (key.as_str(), &entry.host)));
-        model.tolerates_zone_failure = zones::tolerance(&zones, &checked.health);
+        model.tolerates_zone_failure = zones::tolerance(&zones, &checked.reading.health);
         let failures =
             report.nodes.iter().filter_map(|(key, it)| Some((key, it.trouble.as_ref()?)));
         let title = |hosts: &str| format!("The load balancer on {hosts} is unreachable");

@@ -10,6 +10,16 @@ use crate::engine::record::Claim;
 /// The format version of journals.
 const FORMAT: u32 = 1;
 
+/// A field that releases up to febfdc63 wrote, and whose content is now in the record of a launch. It is read, and never written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Retired;
+
+impl<'de> serde::Deserialize<'de> for Retired {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        serde::de::IgnoredAny::deserialize(deserializer).map(|_| Self)
+    }
+}
+
 /// A value that is stored as JSON among the records of a host.
 pub(super) trait Journal: Default + Serialize + DeserializeOwned {
     /// Returns the record name of the journal. It cannot collide with an ownership record, because resource names contain no dot.

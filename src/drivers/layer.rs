@@ -1,6 +1,6 @@
 //! The resources whose services a health check covers, for callers that handle all of them alike.
 
-use planner::health::Health;
+use planner::health::{Fault, Health};
 use planner::name::ClusterName;
 use tokio::time::Instant;
 
@@ -22,24 +22,59 @@ pub enum Layer {
     NodePool(String),
 }
 
+/// The result of a health check, with the values that the status data sources show.
+#[derive(Clone, Debug, Default)]
+pub struct Reading {
+    /// The problems of the services.
+    pub health: Health,
+    /// The status of an etcd cluster.
+    pub etcd: Option<etcd::Report>,
+    /// The status of a control plane.
+    pub control_plane: Option<control_plane::Report>,
+    /// The status of a load balancer.
+    pub load_balancer: Option<load_balancer::Report>,
+}
+
 impl Layer {
-    /// Checks all services on all hosts. A host that has not finished at `by` is reported as unchecked.
+    /// Returns the problems from [`Self::read`].
     pub async fn check(&self, fleet: &Fleet, by: Instant) -> Health {
-        let (mut health, absent) =
-            tokio::join!(self.check_services(fleet, by), Box::pin(marks::absent(fleet, by)));
-        health.excuse(&absent, &self.main_unit());
-        health
+        self.read(fleet, by).await.health
     }
 
-    async fn check_services(&self, fleet: &Fleet, by: Instant) -> Health {
+    /// Checks all services on all hosts. A host that has not finished at `by` is reported as unchecked.
+    pub async fn read(&self, fleet: &Fleet, by: Instant) -> Reading {
+        let (mut reading, absent) =
+            tokio::join!(self.check_services(fleet, by), Box::pin(marks::absent(fleet, by)));
+        let health = &mut reading.health;
+        health
+            .advice
+            .extend(health.problems.extract_if(.., |it| it.fault == Fault::DoubtfulSettings));
+        health.excuse(&absent, &self.main_unit());
+        reading
+    }
+
+    async fn check_services(&self, fleet: &Fleet, by: Instant) -> Reading {
+        let mut reading = Reading::default();
         // The futures are large, and only one of them is needed.
         match self {
-            Self::Etcd(access) => Box::pin(etcd::check(fleet, access, by)).await,
-            Self::ControlPlane(access) => Box::pin(control_plane::check(fleet, access, by)).await,
-            Self::LoadBalancer(name) => Box::pin(load_balancer::check(fleet, name, by)).await,
-            Self::Backup(title) => Box::pin(backup::check(fleet, title, by)).await,
-            Self::NodePool(name) => Box::pin(node_pool::check(fleet, name, by)).await,
+            Self::Etcd(access) => {
+                let (health, report) = Box::pin(etcd::check(fleet, access, by)).await;
+                (reading.health, reading.etcd) = (health, Some(report));
+            }
+            Self::ControlPlane(access) => {
+                let (health, report) = Box::pin(control_plane::check(fleet, access, by)).await;
+                (reading.health, reading.control_plane) = (health, Some(report));
+            }
+            Self::LoadBalancer(name) => {
+                let (health, report) = Box::pin(load_balancer::check(fleet, name, by)).await;
+                (reading.health, reading.load_balancer) = (health, Some(report));
+            }
+            Self::Backup(title) => reading.health = Box::pin(backup::check(fleet, title, by)).await,
+            Self::NodePool(name) => {
+                reading.health = Box::pin(node_pool::check(fleet, name, by)).await;
+            }
         }
+        reading
     }
 
     /// Returns the name by which a message refers to all services of the resource on one host.

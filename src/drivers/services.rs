@@ -1,4 +1,4 @@
-//! Starting, restarting and removal of systemd services, and the stamps that record which configuration a service runs with.
+//! Starting, restarting and removal of systemd services, and the stamps of those that follow every change of their files at once.
 
 use formats::service::environment_path;
 use futures_util::future::join_all;
@@ -10,6 +10,7 @@ use host::messages::{self, FactsReply, FactsRequest, file};
 use host::{File, HostError, Locked};
 
 use super::batch::all_ok;
+use super::launches::{self, DIRECTORY as STAMPS};
 
 /// The directory of systemd unit files.
 pub(super) const UNITS: &str = "/etc/systemd/system";
@@ -82,8 +83,6 @@ pub fn stamp_path(unit: &str) -> String {
     format!("{STAMPS}/{unit}")
 }
 
-const STAMPS: &str = "/var/lib/ha";
-
 /// Writes a unit file. Reloads systemd only if it would otherwise keep an earlier version, because a reload takes most of a second.
 pub(super) async fn write_unit(host: &Locked, file: File) -> Result<(), HostError> {
     let name = file.path.rsplit('/').next().unwrap_or_default().to_owned();
@@ -126,10 +125,16 @@ pub async fn run_service(
             host.service(Action::Reload, unit).await?;
         }
     }
+    put_stamp(host, unit, stamp).await
+}
+
+/// Writes the stamp of a service.
+pub(super) async fn put_stamp(host: &Locked, unit: &str, stamp: &[u8]) -> Result<(), HostError> {
     host.make_directory(STAMPS, 0o755, ("", ""), true).await?;
     let content = stamp.to_vec();
-    host.put(File { path: stamp_path(unit), content, mode: 0o600, ..File::default() }).await?;
-    Ok(())
+    host.put(File { path: stamp_path(unit), content, mode: 0o600, ..File::default() })
+        .await
+        .map(drop)
 }
 
 /// Returns the path of a unit's file.
@@ -146,7 +151,7 @@ pub(super) async fn prepare_start(host: &Locked, unit: &str) -> Result<(), HostE
     Ok(())
 }
 
-/// Stops a service and removes its unit, environment file and stamp. Does nothing if they do not exist.
+/// Stops a service and removes its unit, environment file and records. Does nothing if they do not exist.
 pub async fn remove_service(host: &Locked, unit: &str) -> Result<(), HostError> {
     remove_services(host, &[vec![unit.to_owned()]], Action::Stop).await
 }
@@ -160,7 +165,8 @@ pub(super) async fn remove_services(
     stop: Action,
 ) -> Result<(), HostError> {
     let units = batches.concat();
-    let files = units.iter().map(|unit| unit_path(unit).into()).collect();
+    let records = units.iter().map(|unit| launches::path(unit));
+    let files = units.iter().map(|unit| unit_path(unit)).chain(records).map(Into::into).collect();
     let facts = host.facts(FactsRequest { files, ..FactsRequest::default() }).await?;
     let found = units.iter().zip(&facts.files);
     let present: Vec<_> =
@@ -178,7 +184,10 @@ pub(super) async fn remove_services(
         host.service(Action::ReadUnits, "").await?;
     }
     // An environment file is written before its unit, so an interrupted run may have left it without a unit.
-    let rest: Vec<_> = units.iter().flat_map(|it| [environment_path(it), stamp_path(it)]).collect();
+    let mut rest: Vec<_> =
+        units.iter().flat_map(|it| [environment_path(it), stamp_path(it)]).collect();
+    let records = facts.files.iter().skip(units.len()).filter(|it| it.kind() != file::Kind::Absent);
+    rest.extend(records.map(|it| String::from_utf8_lossy(&it.path).into_owned()));
     remove_files(host, &rest).await
 }
 

@@ -5,10 +5,9 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use host::Target;
-use planner::health::Health;
 use tokio::time::Instant;
 
-use crate::drivers::layer::Layer;
+use crate::drivers::layer::{Layer, Reading};
 use crate::engine::{Fleet, FleetKey};
 
 /// The results that no data source has taken yet.
@@ -19,20 +18,20 @@ pub(crate) struct RecentChecks(Mutex<Vec<Check>>);
 struct Check {
     layer: Layer,
     hosts: Vec<(FleetKey, Target)>,
-    health: Health,
+    reading: Reading,
 }
 
 /// The health of a layer, for a data source.
 pub(crate) struct Checked {
-    pub(crate) health: Health,
+    pub(crate) reading: Reading,
     /// True if the result is that of a refresh, which has already warned of the problems.
     pub(crate) is_reported: bool,
 }
 
 impl RecentChecks {
     /// Keeps the result of a refresh.
-    pub(crate) fn keep(&self, layer: Layer, fleet: &Fleet, health: Health) {
-        self.all().push(Check { layer, hosts: hosts(fleet), health });
+    pub(crate) fn keep(&self, layer: Layer, fleet: &Fleet, reading: Reading) {
+        self.all().push(Check { layer, hosts: hosts(fleet), reading });
     }
 
     /// Takes the result of the refresh of this layer on these hosts, or else checks them.
@@ -46,8 +45,8 @@ impl RecentChecks {
         };
         let kept = self.all().extract_if(.., is_same).last();
         match kept {
-            Some(it) => Checked { health: it.health, is_reported: true },
-            None => Checked { health: layer.check(fleet, by).await, is_reported: false },
+            Some(it) => Checked { reading: it.reading, is_reported: true },
+            None => Checked { reading: layer.read(fleet, by).await, is_reported: false },
         }
     }
 
@@ -69,6 +68,7 @@ mod tests {
     use std::time::Duration;
 
     use host::Hosts;
+    use planner::health::Health;
     use serde_json::json;
     use testkit::hosts::{FakeHost, connectors};
     use tfplugin::model::configured;
@@ -92,14 +92,18 @@ mod tests {
         };
         let pool = |name: &str| Layer::NodePool(name.to_owned());
         let health = Health { tolerated_failures: 7, ..Health::default() };
-        client.checks.keep(pool("web"), &fleet("10.0.0.1"), health);
+        client.checks.keep(
+            pool("web"),
+            &fleet("10.0.0.1"),
+            Reading { health, ..Reading::default() },
+        );
         let mut found = Vec::new();
         for (name, address) in
             [("db", "10.0.0.1"), ("web", "10.0.0.2"), ("web", "10.0.0.1"), ("web", "10.0.0.1")]
         {
             let deadline = Instant::now() + Duration::from_mins(1);
             let it = client.checks.take_or_check(&pool(name), &fleet(address), deadline).await;
-            found.push((it.is_reported, it.health.tolerated_failures));
+            found.push((it.is_reported, it.reading.health.tolerated_failures));
         }
         assert_eq!(found, [(false, 0), (false, 0), (true, 7), (false, 0)]);
     }

@@ -70,6 +70,7 @@ pub(crate) fn report(
         let is_reported = matches!(
             it.fault,
             Fault::Lags
+                | Fault::Deviates(_)
                 | Fault::LockedOut
                 | Fault::UnusableDirectory(DirectoryFault::Unmounted { .. })
         );

@@ -2,6 +2,7 @@
 
 mod advice;
 mod comparison;
+mod hand_edits;
 mod planned_steps;
 mod scenario;
 mod sequences;
@@ -27,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::comparison::plain;
 pub(crate) use self::comparison::{assert_same_state, mask_random_values};
+pub(crate) use self::hand_edits::EditedService;
 pub(crate) use self::scenario::{Fixture, Scenario, inject_faults, scenarios};
 use crate::provider::Client;
 use crate::provider::tests::{USUAL, client};

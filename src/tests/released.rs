@@ -26,7 +26,6 @@ use tfplugin::value::Datum;
 use tfplugin::wire::decode_state;
 
 use super::fake_engine::{SimulatedHosts, Terraform};
-use crate::drivers::etcd::fake::Machines;
 use crate::drivers::records::AnyRecord;
 use crate::engine::record::Record;
 use crate::lifecycle::host_resource::OnHosts;
@@ -175,43 +174,40 @@ fn drift_of_files(terraform: &Terraform) -> Vec<String> {
 /// The drift of hosts from before the etcd proxy.
 const LACKS_NAME: &str = "a: server certificate does not cover etcd-member";
 const LACKS_PROXY: &str = "a: kube-etcd-proxy-prod.service is missing or outdated";
+/// The drift of hosts whose default audit policy has changed since.
+const HAS_OLD_POLICY: &str = "a: kube-apiserver-prod.service or a file that it reads was edited";
 /// The drift of hosts from before the defragmentation service was the default.
 const LACKS_DEFRAGMENTATION: &str = "a: defragment-etcd-store.service is missing or outdated";
 
-/// Asserts that the only drift is that `units` must be rewritten, and `more`. Then stops a service to prove that the refresh reads the
-/// host.
-async fn plans_only_units(kind: &str, units: &[&str], more: &[&str]) {
+fn rewritten(unit: &str) -> String {
+    format!("a: {unit} was written by an earlier provider version")
+}
+
+/// Asserts the drift of a resource. Then stops a service to prove that the refresh reads the host.
+async fn has_drift(kind: &str, unit: &str, expected: &[&str]) {
     let hosts = Captured::new();
     let (mut terraform, config) = terraform(kind);
     terraform.has_empty_plan(&hosts, Some(&config)).await;
-    let rewritten = |it: &&str| format!("a: {it} was written by an earlier provider version");
-    let mut expected: Vec<_> =
-        units.iter().map(rewritten).chain(more.iter().map(ToString::to_string)).collect();
     assert_eq!(drift_of_files(&terraform), expected, "{kind}");
-    hosts.host("a").crash(units[0]);
+    hosts.host("a").crash(unit);
     terraform.has_empty_plan(&hosts, Some(&config)).await;
-    expected.push(format!("a: {} does not run", units[0]));
-    assert_eq!(drift_of_files(&terraform), expected, "{kind}");
+    let stopped = format!("a: {unit} does not run");
+    assert_eq!(drift_of_files(&terraform), [expected, &[&stopped]].concat(), "{kind}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn plans_only_unit_of_etcd() {
-    plans_only_units(
-        "ha_etcd_cluster",
-        &["etcd-store.service"],
-        &[LACKS_DEFRAGMENTATION, LACKS_NAME],
-    )
-    .await;
+    let unit = "etcd-store.service";
+    has_drift("ha_etcd_cluster", unit, &[&rewritten(unit), LACKS_DEFRAGMENTATION, LACKS_NAME])
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn plans_only_units_of_control_plane() {
-    let units = [
-        "kube-apiserver-prod.service",
-        "kube-controller-manager-prod.service",
-        "kube-scheduler-prod.service",
-    ];
-    plans_only_units("ha_control_plane", &units, &[LACKS_PROXY]).await;
+async fn plans_only_units_and_policy_of_control_plane() {
+    let [manager, scheduler] =
+        ["kube-controller-manager-prod.service", "kube-scheduler-prod.service"].map(rewritten);
+    let expected = [HAS_OLD_POLICY, &manager, &scheduler, LACKS_PROXY];
+    has_drift("ha_control_plane", "kube-apiserver-prod.service", &expected).await;
 }
 
 /// The captured host has no monitor, and its process does not exist.
@@ -241,7 +237,8 @@ async fn accepts_store_credential_of_backup() {
     assert_eq!(hosts.host("a").file(path), None);
 }
 
-/// A host has the agent of the release that set it up, so the plan updates the agent. The backup's settings and unit are unchanged.
+/// A host has the agent of the release that set it up, so the plan updates the agent, with its unit. The backup's settings are
+/// unchanged.
 #[tokio::test(start_paused = true)]
 async fn lists_only_agent_of_backup() {
     let hosts = Captured::new();
@@ -306,7 +303,9 @@ fn opens_recovery_bundle() {
 #[test]
 fn keeps_text_of_host_files() {
     keeps_text(&fixture("hosts"), |name, text| {
-        service::render_released(&service::parse(name, text, "").unwrap())
+        // The parser accepts a unit only if it can render the same text.
+        service::parse(name, text, "").unwrap();
+        text.to_owned()
     });
 }
 
@@ -363,21 +362,4 @@ fn keeps_text(hosts: &Path, unit_again: impl Fn(&str, &str) -> String) {
     }
     let kinds = ["consumers", "manifest", "record", "settings", "unit"];
     assert!(kinds.iter().all(|it| read.contains_key(it)), "{read:?}");
-}
-
-/// The restart stamp of a member under systemd must not change, because a new stamp would restart every existing member.
-#[tokio::test(start_paused = true)]
-async fn keeps_stamp_of_etcd() {
-    let archive = json!({"etcd-v3.6.16-linux-amd64.tar.gz": "a".repeat(64)});
-    let provider = json!({"artifacts": {"checksums": archive}});
-    let resource = Arc::clone(&registry().resources["ha_etcd_cluster"]);
-    let members = json!({"a": {"host": {"address": "192.0.2.1"}}});
-    let config = json!({"name": "prod", "version": "3.6.16", "members": members});
-    let machines = Machines::new(&["192.0.2.1"]);
-    Terraform::new(resource, provider).apply(&machines, Some(&config)).await.unwrap();
-    let found = machines.host("192.0.2.1").contents();
-    let host_state = found.iter().find(|it| it.starts_with("etcd_cluster-prod.notes")).unwrap();
-    let (_, stamp) = host_state.split_once("stamp").unwrap();
-    let stamp: String = stamp.chars().filter(char::is_ascii_hexdigit).take(32).collect();
-    assert_eq!(stamp, "6a800965d64e72f348edd8b809b24b74");
 }

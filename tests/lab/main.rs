@@ -46,6 +46,7 @@ mod needrestart;
 mod nodes;
 mod operations;
 mod platforms;
+mod real_state;
 mod regressions;
 mod renewal;
 mod replacements;

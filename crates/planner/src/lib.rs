@@ -15,6 +15,7 @@ pub mod health;
 pub mod host;
 pub mod kubeadm;
 pub mod kubernetes;
+pub mod launch;
 pub mod load_balancer;
 pub mod log;
 pub mod maintenance;

@@ -5,15 +5,14 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use host::messages::FactsRequest;
+use host::messages::{FactsReply, FactsRequest};
 use host::{Host, HostError};
 use planner::artifacts::Project;
 use planner::log::may_hold_secret;
 use planner::node_pool::software::KNOWN_PACKAGES;
 use tokio::time::{Instant, timeout};
 
-use crate::drivers::layer::Layer;
-use crate::drivers::{control_plane, etcd, load_balancer};
+use crate::drivers::layer::{Layer, Reading};
 use crate::engine::{Failures, Fleet, chain};
 use crate::provider::Client;
 use crate::provider::inventory::{Known, explained};
@@ -36,7 +35,7 @@ pub(super) async fn report(
         Ok((layer, fleet)) => (layer, fleet.reporting_to(failures)),
         Err(errors) => return BTreeMap::from([("status.txt".to_owned(), explained(&errors))]),
     };
-    let status = status(known, &layer, &fleet).await;
+    let status = status(&layer, &fleet).await;
     let request = facts_request(&layer);
     let asked = fleet.observe(async |_, host| {
         let reported = timeout(TIMEOUT, host_report(&host, &request)).await;
@@ -88,29 +87,22 @@ fn facts_request(layer: &Layer) -> FactsRequest {
 }
 
 /// Returns the problems of the resource, followed by the output of the status data source for its type.
-async fn status(known: &Known, layer: &Layer, fleet: &Fleet) -> String {
-    let by = Instant::now() + TIMEOUT;
-    let details = async {
-        match layer {
-            Layer::Etcd(access) => format!("{:#?}", etcd::status(fleet, access, by).await),
-            Layer::ControlPlane(access) => {
-                format!("{:#?}", control_plane::status(fleet, access, by).await)
-            }
-            Layer::LoadBalancer(name) => {
-                let id = known.access.id.as_deref().unwrap_or_default();
-                format!("{:#?}", load_balancer::status(fleet, name, id, TIMEOUT).await)
-            }
-            Layer::Backup(_) | Layer::NodePool(_) => String::new(),
-        }
-    };
-    let (health, details) = tokio::join!(layer.check(fleet, by), details);
-    format!("problems: {:#?}\n{details}\n", health.sentences())
+async fn status(layer: &Layer, fleet: &Fleet) -> String {
+    let Reading { health, etcd, control_plane, load_balancer } =
+        layer.read(fleet, Instant::now() + TIMEOUT).await;
+    let details = etcd
+        .map(|it| format!("{it:#?}"))
+        .or(control_plane.map(|it| format!("{it:#?}")))
+        .or(load_balancer.map(|it| format!("{it:#?}")));
+    format!("problems: {:#?}\n{}\n", health.sentences(), details.unwrap_or_default())
 }
 
 /// Returns a host's system facts, installed versions, unit states and unit logs.
 async fn host_report(host: &Host, request: &FactsRequest) -> Result<String, HostError> {
-    let facts = host.facts(request.clone()).await?;
-    let mut text = format!("{:#?}\n", *facts);
+    let mut facts = FactsReply::clone(&*host.facts(request.clone()).await?);
+    // A digest would let anybody test guesses of a secret variable.
+    facts.units.iter_mut().for_each(|unit| unit.environment.clear());
+    let mut text = format!("{facts:#?}\n");
     for unit in &request.units {
         let log = host.logs(unit, LOG_LINES).await.unwrap_or_else(|error| chain(&error));
         // Writing to a string cannot fail.

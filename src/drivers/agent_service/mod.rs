@@ -3,7 +3,7 @@
 mod inline;
 pub(super) mod needrestart;
 
-use formats::service::{AgentService, Definition, Service, Update, render_inline};
+use formats::service::{AgentService, Definition, Service, Update, render};
 use host::messages::FactsReply;
 use host::messages::service_request::Action;
 use host::{File, HostError, Locked};
@@ -52,8 +52,7 @@ impl Installation {
     ) -> Result<Self, String> {
         let definition = Definition::new(service).map_err(|error| error.to_string())?;
         let unit = definition.unit();
-        // The inline unit has no `LimitCORE`, but the agent disables core dumps itself.
-        let content = render_inline(&definition).into_bytes();
+        let content = render(&definition).into_bytes();
         let unit_file = File { path: unit_path(&unit), content, mode: 0o644, ..File::default() };
         Ok(Self { kind, unit, unit_file, program, settings: None, agent: None, credentials: None })
     }

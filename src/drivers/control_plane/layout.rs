@@ -3,18 +3,19 @@
 use std::net::SocketAddr;
 
 use clients::kubernetes::controller_port;
-use formats::service::{Definition, environment_path, render, render_environment, render_released};
+use formats::service::{Definition, environment_path, render, render_environment};
 use planner::control_plane::{
-    CaKind, Component, ConfigFile, Desired, Keyring, Layout, PROXY_SETTINGS, SIGNER_FILES, Version,
-    files, is_secret_file, read_at_start, service,
+    CaKind, Component, ConfigFile, Desired, Keyring, Layout, PROXY_SETTINGS, SIGNER_FILES,
+    StartSettings, Version, files, is_secret_file, service,
 };
 use planner::host::Placement;
+use planner::launch::Launch;
 use planner::name::{ClusterName, DirPath, Name, TextError};
-use sha256::{Sha256, hex};
 
 use host::{File, HostError, HostName};
 
 use crate::drivers::ca_rotation::mark_file;
+use crate::drivers::launches::launch;
 use crate::drivers::services::unit_path;
 
 /// Returns the directory with a CA's key and certificate. Only the agent reads it; the components have their own copies.
@@ -69,45 +70,15 @@ pub struct HostLayout {
 #[derive(Clone, Debug)]
 pub(crate) struct Wanted {
     pub(super) unit: File,
-    /// The unit as an earlier provider version rendered it. Stamps use this text, so that a provider upgrade restarts nothing.
-    released_unit: String,
     pub(super) environment: File,
     pub(super) files: Vec<File>,
+    pub(super) launch: Launch<StartSettings>,
 }
 
 impl Wanted {
     pub(super) fn all(&self) -> impl Iterator<Item = &File> {
         [&self.environment, &self.unit].into_iter().chain(&self.files)
     }
-
-    /// Returns a digest of the unit and the files. A different stamp requires a restart.
-    pub(super) fn stamp(&self) -> String {
-        self.stamp_with_unit_of(self)
-    }
-
-    /// Returns the stamp that these files would have with the unit of `other`.
-    pub(super) fn stamp_with_unit_of(&self, other: &Self) -> String {
-        let files =
-            self.files.iter().map(|it| (it.path.as_str(), start_digest(&it.path, &it.content)));
-        let unit = (self.unit.path.as_str(), Sha256::digest(&other.released_unit).to_vec());
-        stamp(std::iter::once(unit).chain(files))
-    }
-}
-
-/// Returns a digest of the part of a file that is read only at startup. Parts that are reloaded at runtime do not affect it.
-pub(super) fn start_digest(path: &str, content: &[u8]) -> Vec<u8> {
-    Sha256::digest(read_at_start(path, content)).to_vec()
-}
-
-/// Combines the paths and digests of files into one digest.
-pub(super) fn stamp<'a>(files: impl Iterator<Item = (&'a str, Vec<u8>)>) -> String {
-    let mut all = Sha256::new();
-    for (path, digest) in files {
-        all.update((path.len() as u64).to_le_bytes());
-        all.update(path);
-        all.update(digest);
-    }
-    hex(&all.finalize()[..16])
 }
 
 /// Returns the system user that runs a component.
@@ -262,11 +233,15 @@ impl HostLayout {
             ..File::default()
         };
         let own = files(desired, component, self.placement, &self.reported, keyring);
-        // The components read their CAs only at startup. This file changes the stamp, so that a CA rotation restarts them.
+        // The components read their CAs only at startup. This file shows whether a process is older than the present CAs.
         let mark = (!keyring.ca_mark.is_empty())
             .then(|| mark_file(&format!("{}/pki", self.dir()), &keyring.ca_mark));
-        let files = own.into_iter().map(|it| self.file(component, it)).chain(mark).collect();
-        Ok(Wanted { unit, released_unit: render_released(&definition), environment, files })
+        let files: Vec<_> =
+            own.into_iter().map(|it| self.file(component, it)).chain(mark).collect();
+        let settings = StartSettings::new(desired, component, self.placement, version, keyring);
+        let all = [&environment, &unit].into_iter().chain(&files);
+        let launch = launch(settings, &definition, &desired.extras(component).secrets, all);
+        Ok(Wanted { unit, environment, files, launch })
     }
 
     /// Converts a configuration file for the agent. Secret files and kubeconfigs are readable only by the component's user.

@@ -33,6 +33,7 @@ use planner::name::Name;
 
 pub(super) use self::access::api_server::{
     follow_older_data, is_at_rest, observe_api_server, restart_api_server, start_after_restore,
+    try_api_server,
 };
 pub use self::access::session::Session;
 pub use self::access::tunnel::Tunnel;
@@ -43,7 +44,7 @@ pub use self::checks::issuers::{IssuerMismatch, issuer_mismatches};
 pub use self::checks::moving_endpoint::{choose_endpoint, probe_own_endpoint};
 pub use self::checks::preflight::{needs, network_needs};
 pub(super) use self::checks::probe;
-pub use self::checks::status::{NodeReport, Report, status};
+pub use self::checks::status::{NodeReport, Report, previous_ca_users};
 pub(super) use self::keys::bundled_keys::has_all_keys;
 pub use self::keys::ca_holders::ca_statuses;
 use self::keys::certificates;

@@ -5,12 +5,11 @@ use std::net::IpAddr;
 
 use formats::backup::Upgrade;
 use planner::etcd::restore::Begun;
-use planner::etcd::{ClusterId, Data, Disk, MemberId, Name, PeerUrl, Token, Version};
+use planner::etcd::{ClusterId, Data, Disk, MemberId, Name, PeerUrl, Token};
 use serde::{Deserialize, Serialize};
 use sha1::{Digest as _, Sha1};
 
-use super::layout::HostLayout;
-use crate::drivers::journal::Journal;
+use crate::drivers::journal::{Journal, Retired};
 
 /// The journal of one host. It is written before each change is requested, so that a lost reply cannot hide a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +26,8 @@ pub(super) struct HostState {
     /// The address in the peer URL that the provider last registered, or tried to register, for this member.
     #[serde(rename = "told")]
     pub(super) reported: Option<IpAddr>,
-    pub(super) started: Option<Started>,
+    #[serde(skip_serializing)]
+    started: Retired,
     /// The generation of the last completed restore.
     #[serde(skip_serializing_if = "is_none")]
     pub(super) generation: u64,
@@ -91,15 +91,6 @@ impl Restoring {
     }
 }
 
-/// The settings with which the member's process was started.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Started {
-    pub(super) version: String,
-    pub(super) address: IpAddr,
-    pub(super) stamp: String,
-}
-
 impl Journal for HostState {}
 
 impl HostState {
@@ -114,11 +105,6 @@ impl HostState {
         Data { cluster: ClusterId(cluster), member: MemberId(member) }
     }
 
-    pub(super) fn start(&mut self, layout: &HostLayout, version: Version, stamp: String) {
-        let (version, address) = (version.to_string(), layout.placement.address);
-        self.started = Some(Started { version, address, stamp });
-    }
-
     /// Returns a disk that held a data directory and is no longer mounted. The files now at that path are not the member's data.
     pub(super) fn missing_disk(&self, now: &BTreeMap<String, Disk>) -> Option<Disk> {
         let is_missing = |(path, noted): &(&String, &Disk)| {
@@ -130,7 +116,7 @@ impl HostState {
     /// Clears the fields that describe the member's data, after the data has been moved away.
     pub(super) fn forget_data(&mut self) {
         (self.cluster, self.member, self.is_formed) = (None, None, false);
-        (self.started, self.reported) = (None, None);
+        self.reported = None;
     }
 }
 
@@ -188,13 +174,13 @@ mod tests {
         check(on("/var/lib/etcd/prod"), on("/var/lib/etcd"), true);
     }
 
-    /// Provider versions without `disks` wrote this text. A journal without disks must still serialise to the same text.
+    /// Provider versions without `disks` wrote this text. Of its fields, only `started` is no longer written.
     #[test]
     fn reads_state_without_disks() {
         let text = r#"{"token":"1","cluster":2,"member":3,"is_formed":true,"voters":[3],"told":null,"started":null}"#;
         let state: HostState = serde_json::from_str(text).unwrap();
         assert!(state.disks.is_empty());
-        assert_eq!(serde_json::to_string(&state).unwrap(), text);
+        assert_eq!(serde_json::to_string(&state).unwrap(), text.replace(r#","started":null"#, ""));
     }
 
     #[test]

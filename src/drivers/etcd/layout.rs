@@ -3,6 +3,7 @@
 use super::perform::initial::{INITIAL, Initial};
 use crate::drivers::ca_rotation::{MARK, ROTATION_FILE, read_text};
 use crate::drivers::etcd_client::{ca, certificates};
+use crate::drivers::launches::launch;
 use crate::drivers::services::unit_path;
 
 use std::net::IpAddr;
@@ -10,10 +11,11 @@ use std::time::Duration;
 
 use formats::service::{self, Definition, DefinitionError, Hardening, Restart, Service};
 use planner::etcd::{
-    Desired, DirPath, Files, Name, PeerUrl, Placement, Settings, TextError, Version, render,
+    Desired, DirPath, Files, Name, PeerUrl, Placement, Settings, StartSettings, TextError, Version,
+    render,
 };
 use planner::host::{BINARIES, Metrics};
-use sha256::{Sha256, hex};
+use planner::launch::Launch;
 
 use host::messages::FactsRequest;
 use host::{File, Host, HostError, HostName};
@@ -26,7 +28,7 @@ pub(super) const LOG: &str = "wal";
 /// The extension of WAL files.
 pub(super) const SEGMENT: &str = ".wal";
 /// etcd gives its clients 9 s to finish, then waits indefinitely for a watch whose client has lost power (`stopServers` in
-/// server/embed/etcd.go). The timeout is not part of the stamp, because systemd applies a new value without a restart.
+/// server/embed/etcd.go).
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns true if the cluster owns the entry with this name in its certificate directory. A cluster named `backup` shares that
@@ -245,15 +247,13 @@ impl HostLayout {
 
     /// Returns the service definition of the member, without the bootstrap variables.
     pub(super) fn service(&self, desired: &Desired, version: Version) -> Service {
-        let mut files = self.files.clone();
-        if self.is_log_in_place {
-            files.wal_dir.clone_from(&self.wal_dir);
-        }
-        let rendered = render(desired, &self.name, self.placement, version, &files);
+        let rendered = render(desired, &self.name, self.placement, version, &self.actual_files());
         let program = format!("{}{}/{version}/etcd", self.root, self.programs());
         let name = format!("etcd-{}", self.cluster);
         let mut it = Service::new(&name, &format!("etcd of {}", self.cluster), &program);
         it.arguments = rendered.arguments;
+        it.has_environment_file = true;
+        it.stop_timeout = STOP_TIMEOUT;
         it.environment = rendered.environment.into_iter().collect();
         it.environment.extend(desired.secrets.variable());
         it.environment.extend(service::trigger_variable(&desired.restart_triggers));
@@ -277,10 +277,30 @@ impl HostLayout {
         it
     }
 
-    /// Returns a digest of the settings that the member starts with. A different digest means that it needs a restart.
-    pub(super) fn stamp(&self, desired: &Desired, version: Version) -> String {
-        let digest: [u8; 32] = Sha256::digest(service::stamp_text(&self.service(desired, version)));
-        hex(&digest[..16])
+    fn actual_files(&self) -> Files {
+        let mut files = self.files.clone();
+        if self.is_log_in_place {
+            files.wal_dir.clone_from(&self.wal_dir);
+        }
+        files
+    }
+
+    /// Returns the settings of the member that need a restart.
+    pub(super) fn start_settings(&self, desired: &Desired, version: Version) -> StartSettings {
+        let member = (&self.name, self.placement);
+        StartSettings::new(desired, member, version, &self.actual_files(), &self.ca_mark)
+    }
+
+    /// Returns the launch of the member with the result of [`Self::unit_files`]. It has no bootstrap variables, because they change
+    /// without a restart.
+    pub(super) fn launch(
+        &self,
+        desired: &Desired,
+        version: Version,
+        files: &[File],
+    ) -> Result<Launch<StartSettings>, DefinitionError> {
+        let definition = Definition::new(self.service(desired, version))?;
+        Ok(launch(self.start_settings(desired, version), &definition, &desired.secrets, files))
     }
 
     /// Renders the environment file and the unit file, in the order in which they must be written.
@@ -292,7 +312,6 @@ impl HostLayout {
     ) -> Result<[File; 2], DefinitionError> {
         let mut service = self.service(desired, version);
         service.environment.extend(initial.0);
-        service.stop_timeout = STOP_TIMEOUT;
         let definition = Definition::new(service)?;
         let file = |path: String, content: String, mode: u32| File {
             path,
@@ -322,28 +341,29 @@ impl HostLayout {
         let initial = found.environment.extract_if(.., |key, _| key.starts_with(INITIAL)).collect();
         let program = found.program.strip_prefix(&self.root)?.strip_prefix(&self.programs())?;
         let version = program.strip_prefix('/')?.strip_suffix("/etcd")?.parse().ok()?;
-        let flag = "--listen-peer-urls=https://";
-        let address = found.arguments.iter().find_map(|it| it.strip_prefix(flag))?;
-        let address = address.parse::<std::net::SocketAddr>().ok()?.ip();
+        let address = listen_address(&found.arguments)?;
         let is_whole = environment.is_some() || !service::has_secrets(&found);
         let wanted = self.service(desired, version);
-        let Service { stop_timeout, is_killed_last, avoids_inherited_proxy, .. } = found;
-        let is_legacy = service::render(&definition) != text
-            || stop_timeout != STOP_TIMEOUT
-            || is_killed_last != wanted.is_killed_last
-            || avoids_inherited_proxy != wanted.avoids_inherited_proxy;
-        let is_current = is_whole
-            && found == Service { stop_timeout, is_killed_last, avoids_inherited_proxy, ..wanted };
+        let has_command = is_whole
+            && found.arguments == wanted.arguments
+            && found.environment == wanted.environment;
+        let is_current = is_whole && found == wanted && service::render(&definition) == text;
         let settings = Settings { version, address, is_current };
-        Some(UnitOnDisk { settings, is_legacy, initial: Initial(initial) })
+        Some(UnitOnDisk { settings, has_command, initial: Initial(initial) })
     }
+}
+
+/// Returns the address on which a member with these arguments listens.
+pub(super) fn listen_address(arguments: &[String]) -> Option<IpAddr> {
+    let socket = arguments.iter().find_map(|it| it.strip_prefix("--listen-peer-urls=https://"))?;
+    Some(socket.parse::<std::net::SocketAddr>().ok()?.ip())
 }
 
 /// The settings parsed from a member's unit file.
 pub(super) struct UnitOnDisk {
     pub(super) settings: Settings,
-    /// The unit has the format of an earlier provider version: it starts the same process, but lacks directives that were added later.
-    pub(super) is_legacy: bool,
+    /// The unit starts a process with the configured arguments and variables, even if its other directives differ.
+    pub(super) has_command: bool,
     pub(super) initial: Initial,
 }
 

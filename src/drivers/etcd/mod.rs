@@ -34,7 +34,7 @@ pub(super) use self::checks::health::{check, units};
 pub use self::checks::preflight::{network_needs, preflight};
 pub(super) use self::checks::probe;
 pub use self::checks::probe::trusted_cas;
-pub use self::checks::status::{MemberReport, Report, Reported, status};
+pub use self::checks::status::{MemberReport, Report, Reported};
 pub use self::layout::HostLayout;
 pub use self::observe::HostObservation;
 pub use self::observe::consistency::{MemberAnswers, ObservedHosts, ask_members};

@@ -18,7 +18,7 @@ use futures_util::future::join_all;
 use host::messages::{Disk, FactsRequest};
 use host::{Host, HostError};
 use planner::health::clocks::{self, Offset};
-use planner::health::{Advisory, Expiring, Expiry, Health, Unusable};
+use planner::health::{Advisory, Expiring, Expiry, Finding, Health, Unusable};
 use planner::name::Name;
 use planner::pki::Certificate;
 use time::OffsetDateTime;
@@ -41,6 +41,7 @@ struct HostCheck<T> {
     result: Result<T, Unusable>,
     /// True if the time ran out after the login. Such a machine is running, so nobody should declare it lost.
     is_slow: bool,
+    has_answered: bool,
 }
 
 /// The outcome of the checks of all hosts of a resource.
@@ -49,6 +50,8 @@ pub(super) struct HostChecks<T> {
     pub(super) results: BTreeMap<Name, T>,
     /// The records of those hosts.
     pub(super) records: BTreeMap<Name, Record>,
+    /// The hosts that have accepted the login, even if their check has failed.
+    pub(super) answered: BTreeSet<String>,
     /// A report that lists all hosts, and no problem yet.
     pub(super) health: Health,
 }
@@ -90,12 +93,17 @@ where
             None if is_slow => Err(TOO_SLOW.into()),
             None => Err(Unusable::silent("the check did not finish within `timeouts.read`")),
         };
-        HostCheck { name, result, is_slow }
+        HostCheck { name, result, is_slow, has_answered: has_answered.load(Ordering::Relaxed) }
     };
     let names: Vec<Name> = fleet.keys().filter_map(FleetKey::as_current).cloned().collect();
     let (mut results, mut records) = (BTreeMap::new(), BTreeMap::new());
     let (mut clocks, mut health) = (BTreeMap::new(), Health::default());
-    for HostCheck { name, result, is_slow } in join_all(names.into_iter().map(check_host)).await {
+    let mut answered = BTreeSet::new();
+    for HostCheck { name, result, is_slow, has_answered } in
+        join_all(names.into_iter().map(check_host)).await
+    {
+        let is_silent = result.as_ref().is_err_and(|it| it.is_silent);
+        answered.extend((has_answered && !is_silent).then(|| name.to_string()));
         let checked = result.map(|(result, record, facts)| {
             records.insert(name.clone(), record);
             results.insert(name.clone(), result);
@@ -113,7 +121,18 @@ where
         health.hosts.insert(name.to_string(), checked);
     }
     health.advisories.extend(clocks::advisories(&clocks));
-    HostChecks { results, records, health }
+    HostChecks { results, records, answered, health }
+}
+
+/// Returns the reason why a host could not be checked, or else the first outage of a service on it.
+pub(super) fn trouble(health: &Health, host: &str, unit: &str) -> Option<Unusable> {
+    if let Some(Err(reason)) = health.hosts.get(host) {
+        return Some(reason.clone());
+    }
+    let mut problems = health.problems.iter();
+    let outage =
+        problems.find(|it| it.host == host && it.service == unit && it.fault.is_outage())?;
+    Some(Finding::from(outage).text.into())
 }
 
 /// Returns advice if nothing can be written to this disk of a host.

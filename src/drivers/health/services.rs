@@ -1,13 +1,17 @@
-//! The checks that all services share: the process stays up, answers its probe, and starts at boot.
+//! The checks that all services share: the process stays up, answers its probe, has its settings, and starts at boot.
 #![expect(clippy::disallowed_methods, reason = "watches units for a limited time")]
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use host::messages::{self, FactsRequest};
 use host::{Facts, Host, HostError};
 use planner::health::{Activity, Fault, Problem, Service, Verdict};
+use planner::launch::Launched;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::drivers::launches::{self, AnySettings};
 use crate::drivers::services::RUNTIME;
 use crate::engine::poll;
 
@@ -21,11 +25,15 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// Enough lines for the stack traces of a Go program. The agent sends 64 KiB at most.
 const LOG_LINES: u32 = 1000;
 
+/// The size up to which a file of a launch gets a digest, even if the request limits the digests of its other files.
+const MAX_SETTINGS_BYTES: u64 = 1 << 20;
+
 /// The units of one host, with the other facts that were requested together with them.
 pub(in crate::drivers) struct Services<'a> {
     key: &'a str,
     host: &'a Host,
     pub(in crate::drivers) facts: Facts,
+    launched: BTreeMap<String, Launched<AnySettings>>,
 }
 
 /// The result of checking one service.
@@ -52,6 +60,7 @@ pub(in crate::drivers) fn service(unit: &messages::Unit) -> Service {
         is_frozen: unit.frozen,
         restarts: unit.restarts,
         age: Duration::from_secs(unit.age),
+        earlier_life: Service::earlier_life(&unit.restart_times),
     }
 }
 
@@ -60,9 +69,23 @@ impl<'a> Services<'a> {
     pub(in crate::drivers) async fn read(
         key: &'a str,
         host: &'a Host,
-        request: FactsRequest,
+        mut request: FactsRequest,
     ) -> Result<Self, HostError> {
-        Ok(Self { key, host, facts: host.facts(request).await? })
+        let units = request.units.clone();
+        let records = try_join_all(units.iter().map(|unit| launches::read(host, unit))).await?;
+        for record in &records {
+            launches::add_files(&mut request, record.as_ref());
+        }
+        if request.digest_limit != 0 {
+            request.digest_limit = request.digest_limit.max(MAX_SETTINGS_BYTES);
+        }
+        let facts = host.facts(request).await?;
+        let launched = units.into_iter().zip(records).map(|(unit, record)| {
+            let launched = launches::launched(record, &facts, &unit);
+            (unit, launched)
+        });
+        let launched = launched.collect();
+        Ok(Self { key, host, facts, launched })
     }
 
     /// Returns the state of a unit when it was read.
@@ -138,10 +161,26 @@ impl<'a> Services<'a> {
                 problem
             });
         }
+        if result.is_ok() && now.is_unstable() {
+            let problem = Problem::new(self.key, unit, Fault::Unstable(now.restarts));
+            problems.push(problem.explained_by(&Self::log(self.host, unit).await));
+        }
+        let of_settings = self.fault_of_settings(unit, result.is_ok());
+        problems.extend(of_settings.map(|fault| Problem::new(self.key, unit, fault)));
         if !first.is_enabled && result.as_ref().err() != Some(&Fault::Stopped) {
             problems.push(Problem::new(self.key, unit, Fault::Disabled));
         }
         Ok(Checked { answer: result.ok(), problems })
+    }
+
+    /// Returns a drop-in that overrides a unit, or else a difference between its working process and the recorded launch.
+    fn fault_of_settings(&self, unit: &str, works: bool) -> Option<Fault> {
+        let launched = self.launched.get(unit)?;
+        if let Some(path) = launched.overriding_drop_in() {
+            return Some(Fault::Overridden(path.to_owned()));
+        }
+        let doubt = launched.is_doubtful().then_some(Fault::DoubtfulSettings);
+        launched.deviation().map(Fault::Deviates).or(doubt).filter(|_| works)
     }
 
     async fn read_again(&self, unit: &str) -> Result<Service, HostError> {

@@ -1,20 +1,24 @@
 //! The paths of a node's files and units, and their desired contents.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use formats::balancer::Peers;
-use formats::service::{self, AgentService, Definition, Service};
+use formats::service::{self, AgentService, Definition, Secrets, Service};
+use planner::launch::Launch;
 use planner::load_balancer::{
     Binding, Desired, Engine, Files, Interface, Interfaces, Network, Placement, Protocol, Proxy,
     Versions, address_change, change_unit, keepalived, peers, proxy, proxy_services, proxy_unit,
     proxy_units, vrrp,
 };
 use planner::name::{ClusterName, Name, TextError};
+use serde::{Deserialize, Serialize};
 
 use host::messages::Address;
 use host::{File, HostName};
 
 use crate::drivers::agent_service::{Installation, needrestart};
+use crate::drivers::launches::launch;
 use crate::drivers::services::unit_path;
 use crate::drivers::stamp;
 
@@ -35,6 +39,14 @@ pub struct HostLayout {
     files: Files,
 }
 
+/// The settings of a proxy or of keepalived that a reload does not apply. Hosts store this type.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct StartSettings {
+    /// The number of files that the clients of a proxy need.
+    pub(super) open_files: u64,
+}
+
 /// The files and settings that a node should have.
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
@@ -49,6 +61,8 @@ pub(super) struct Wanted {
     pub(super) vrrp: Option<File>,
     /// The unit files of the proxy and of keepalived.
     pub(super) units: Vec<File>,
+    /// The launch of each of those units, by its name.
+    pub(super) launches: BTreeMap<String, Launch<StartSettings>>,
     /// The monitor. Nginx and keepalived use its copy of the agent too.
     pub(super) monitor: Installation,
     /// The service that runs `on_change`.
@@ -237,10 +251,18 @@ impl HostLayout {
             mode: 0o644,
             ..File::default()
         };
-        let unit = |service: Service| {
+        let mut launches = BTreeMap::new();
+        let mut unit = |service: Service, open_files: u64| {
             let definition = Definition::new(service).ok()?;
-            let path = unit_path(&definition.unit());
-            Some(file(path, service::render_inline(&definition)))
+            let unit = file(unit_path(&definition.unit()), service::render(&definition));
+            let mut launch =
+                launch(StartSettings { open_files }, &definition, &Secrets::default(), [&unit]);
+            if definition.name.starts_with(Engine::Nginx.program()) {
+                // Nginx replaces its command line with a title.
+                launch.arguments.clear();
+            }
+            launches.insert(definition.unit(), launch);
+            Some(unit)
         };
         let proxy = proxy(desired, &self.placement, &self.program_files);
         let ca = match &desired.check.protocol {
@@ -249,7 +271,7 @@ impl HostLayout {
         };
         let install = |kind, service| Installation::new(kind, service, self.files.probe()).ok();
         let [proxy_service, monitor] = proxy_services(desired, &self.program_files);
-        let mut units = vec![unit(proxy_service)?];
+        let mut units = vec![unit(proxy_service, desired.open_files())?];
         let (mut moves, mut hook) = (None, None);
         // A host that is leaving gets no keepalived configuration.
         let interface = self.interface(desired, addresses);
@@ -263,12 +285,8 @@ impl HostLayout {
         {
             moves = Some(file(self.files.vrrp(), text));
             let own = self.placement.address;
-            units.push(unit(keepalived(
-                desired,
-                own,
-                &interfaces.virtual_ip,
-                &self.program_files,
-            )?)?);
+            let service = keepalived(desired, own, &interfaces.virtual_ip, &self.program_files)?;
+            units.push(unit(service, 0)?);
             if let Some(service) = address_change(desired, &self.key, &self.program_files) {
                 hook = Some(install(&AgentService::ADDRESS_CHANGE, service)?);
             }
@@ -285,6 +303,7 @@ impl HostLayout {
             config,
             vrrp,
             units,
+            launches,
             monitor: install(&AgentService::MONITOR, monitor)?.with_agent(agent),
             hook,
             needrestart: None,

@@ -31,7 +31,7 @@ pub use self::checks::conflicts::{needs, network_needs};
 pub(super) use self::checks::health::{check, units};
 pub(super) use self::checks::probe;
 use self::checks::reachability::blocked_address;
-pub use self::checks::status::{NodeReport, Report, status};
+pub use self::checks::status::{NodeReport, Report};
 pub use self::layout::HostLayout;
 pub use self::observe::HostObservation;
 use self::observe::Occasion;

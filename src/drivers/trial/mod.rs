@@ -279,7 +279,7 @@ impl<W: Tried> World for Guarded<'_, W> {
     async fn perform(&mut self, step: &W::Step) -> Result<(), HostError> {
         self.trial.state.begin(&self.proposal);
         // After a killed repair, the next plan may be empty, and no run would remove the records.
-        if Mode::Repair < self.trial.state.mode() {
+        if self.trial.state.mode().changes_settings() {
             self.store_records().await?;
         }
         self.world.perform(step).await?;

@@ -40,8 +40,9 @@ pub(super) async fn refresh<R: HostResource>(
             let fleet = fleet(client, targets, R::owner(&inputs.run_config));
             let fleet = with_witnesses::<R>(fleet, &inputs.run_config);
             let check = async |layer: Option<Layer>| {
-                let health = layer.as_ref()?.check(&fleet, by).await;
-                client.checks.keep(layer?, &fleet, health.clone());
+                let reading = layer.as_ref()?.read(&fleet, by).await;
+                let health = reading.health.clone();
+                client.checks.keep(layer?, &fleet, reading);
                 Some(health)
             };
             let layer = R::health_layer(client, &state);

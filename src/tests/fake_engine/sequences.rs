@@ -223,6 +223,21 @@ impl System for InMemory {
         self.with_stack(|it| it.started.iter().any(|server| server.accepts(credential)))
     }
 
+    fn restart_with(&mut self, machine: Machine, unit: &str, name: &str, value: &str) -> bool {
+        let _clock = self.runtime.enter();
+        let host = self.workspace.machines.host(&address(machine));
+        let runs = host.runs(unit) && !host.is_unreachable();
+        if runs {
+            host.restart_with(unit, name, value);
+            self.workspace.machines.forgive();
+        }
+        runs
+    }
+
+    fn started_with(&self, machine: Machine, text: &str) -> Vec<String> {
+        self.workspace.machines.host(&address(machine)).started_with(text)
+    }
+
     fn hazards(&mut self) -> Option<&mut dyn Hazards> {
         self.workspace.cloud.is_some().then_some(self)
     }

@@ -186,6 +186,7 @@ pub(super) async fn of_control_planes() -> Vec<String> {
             "api_server": {"extra_args": [format!("--api-audiences={audience}")]},
         })
     };
+    let manager = |flags: &[&str]| json!({"controller_manager": {"extra_args": flags}});
     let rows = [
         (None, json!({"endpoint": "api.example.test"})),
         (None, json!({"nodes": {"a:b": host}})),
@@ -195,6 +196,10 @@ pub(super) async fn of_control_planes() -> Vec<String> {
         (None, json!({"audit": {"policy": "apiVersion: audit.k8s.io/v1beta1\nkind: Policy\n"}})),
         (None, rule("\u{a0}users: [system:kube-proxy]")),
         (None, json!({"pod_cidrs": ["fd01::/56"]})),
+        (None, manager(&["--node-cidr-mask-size=24", "--node-cidr-mask-size-ipv4=24"])),
+        (None, manager(&["--node-cidr-mask-size-ipv6=64"])),
+        (None, manager(&["--node-cidr-mask-size=15"])),
+        (None, manager(&["--node-cidr-mask-size=64"])),
         (None, policy("rules: [")),
         (None, policy("rules:\n\t- level: Metadata\n")),
         (None, policy("")),

@@ -9,6 +9,7 @@ use planner::etcd::{HealthIssue, Obstacle, Refusal};
 use planner::health::clocks::{Offset, check_for_certificates};
 use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Peer, Problem};
 use planner::health::{Evidence, Unusable};
+use planner::launch::Deviation;
 use planner::node_pool::sysctl::{self, Overridden};
 use planner::undecryptable::UndecryptableSecret;
 use rcgen::{CertificateParams, DnType, KeyPair, date_time_ymd};
@@ -80,6 +81,12 @@ fn problems() -> Vec<Problem> {
             "etcd-backup",
             Fault::FailedSnapshot(s("cannot write /srv/etcd: No space left on device")),
         ),
+        ("kube-scheduler", Fault::Unstable(15)),
+        ("kube-apiserver", Fault::Deviates(Deviation([s("--authorization-mode")].into()))),
+        ("etcd", Fault::Overridden(s("/etc/systemd/system/etcd-prod.service.d/override.conf"))),
+        ("kube-apiserver", Fault::DoubtfulSettings),
+        ("kube-apiserver", Fault::FailedWrite(s("no answer within 8 s"))),
+        ("kube-controller-manager", Fault::NoLeader),
         ("etcd", Fault::Frozen),
         ("etcd", Fault::Disabled),
         ("etcd", Fault::NoAnswer),

@@ -242,7 +242,7 @@ fn opens_recovery_bundle_with_rotated_keys(release: Release) {
     }
 }
 
-/// Today's provider derives the same units, keys and restart stamps from the keyring and the CA files. The stopped service at the end
+/// Today's provider derives the same units and keys from the keyring and the CA files. The stopped service at the end
 /// proves that the host was read. The files of the load balancer depend on package versions, which simulated hosts do not report.
 async fn finds_only_corrections_in_host_files(release: Release) {
     // Copies of the agent were not captured, and certificates and snapshots grow old.
@@ -255,19 +255,17 @@ async fn finds_only_corrections_in_host_files(release: Release) {
         found
     };
     // The units of all releases lack the exceptions from an inherited proxy.
-    let [etcd, api_server, controller_manager, scheduler] = [
-        "etcd-store",
-        "kube-apiserver-prod",
-        "kube-controller-manager-prod",
-        "kube-scheduler-prod",
-    ]
-    .map(|unit| format!("a: {unit}.service was written by an earlier provider version"));
+    let [etcd, controller_manager, scheduler] =
+        ["etcd-store", "kube-controller-manager-prod", "kube-scheduler-prod"]
+            .map(|unit| format!("a: {unit}.service was written by an earlier provider version"));
     let of_etcd: &[&str] = match release {
         SECOND | THIRD => &[&etcd, super::LACKS_DEFRAGMENTATION, super::LACKS_NAME],
         _ => &[&etcd, super::LACKS_DEFRAGMENTATION],
     };
+    // Their default audit policy lacks a rule, and no record shows who has written it.
+    let api_server = super::HAS_OLD_POLICY;
     let of_control_plane: &[&str] =
-        &[&api_server, &controller_manager, &scheduler, super::LACKS_PROXY];
+        &[api_server, &controller_manager, &scheduler, super::LACKS_PROXY];
     // A release either has no etcd proxy, or one whose settings name the release's agent.
     for (kind, unit, corrections) in [
         ("ha_etcd_cluster", "etcd-store.service", of_etcd),
@@ -299,7 +297,7 @@ async fn observe_pool(cluster: &Cluster) -> Observed {
     Pool::new(&mut fleet, ready.run_config, ready.layouts, false, &run).observe().await.unwrap()
 }
 
-/// The planner drains each node whose restart stamp differs from the one that today's provider computes. Other files are only rewritten.
+/// The planner drains a node without a launch record only if its restart was interrupted. Files are only rewritten.
 async fn renders_pool_files_that_need_no_drain(release: Release) {
     let cluster = Cluster::with_api(release);
     let files = |observed: &Observed| observed.seen().map(|it| it.1.files).collect::<Vec<_>>();
@@ -314,7 +312,7 @@ async fn renders_pool_files_that_need_no_drain(release: Release) {
 
     cluster.host("w1").edit("/etc/kubelet/config.json", b"{}");
     assert_eq!(files(&observe_pool(&cluster).await), [Files::Current, Files::Current]);
-    cluster.host("w1").edit("/var/lib/ha/kubelet.service", b"other settings");
+    cluster.host("w1").edit("/var/lib/ha/kubelet.service", b"restarting\n");
     assert_eq!(files(&observe_pool(&cluster).await), [Files::Current, Files::Outdated]);
 }
 

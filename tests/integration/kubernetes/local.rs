@@ -28,9 +28,10 @@ use tempfile::TempDir;
 use terraform_provider_ha::drivers::OwnedResource;
 use terraform_provider_ha::drivers::control_plane::{
     ADMINISTRATORS, Access, ControlPlane, HostLayout, HostObservation, KIND, Report, RunConfig,
-    drift, issue, observe_all, status,
+    drift, issue, observe_all,
 };
 use terraform_provider_ha::drivers::etcd::{self, EtcdCluster};
+use terraform_provider_ha::drivers::layer::Layer;
 use terraform_provider_ha::drivers::programs::{By, ChecksumFiles, Programs};
 use terraform_provider_ha::engine::{
     ApprovedChanges, Backoff, Converged, Fleet, FleetKey, Run, chain, converge,
@@ -335,8 +336,9 @@ impl Local {
 
     pub(crate) async fn status(&self) -> Report {
         let (_, targets) = self.layouts(&self.run_config());
-        let access = self.access().await;
-        status(&self.fleet(targets), &access, Instant::now() + Duration::from_secs(20)).await
+        let layer = Layer::ControlPlane(self.access().await);
+        let by = Instant::now() + Duration::from_secs(20);
+        layer.read(&self.fleet(targets), by).await.control_plane.unwrap()
     }
 
     /// Waits until all API servers are ready and the components have leaders. A lease that was not released expires after 15 s.
@@ -344,7 +346,7 @@ impl Local {
         let by = Instant::now() + Duration::from_mins(1);
         loop {
             let report = self.status().await;
-            if report.is_ready {
+            if report.is_ready() {
                 return report;
             }
             assert!(Instant::now() < by, "{report:?}");

@@ -24,8 +24,8 @@ fn runs_cluster_example() {
     env.until(webhook::WRITE, webhook::ANSWER);
     names_file_that_stops_forwarding(&mut env);
 
-    // Another stamp needs a drain, which a pod without a controller blocks.
-    lab.ssh(1, "echo >>/var/lib/ha/kubelet.service");
+    // A kubelet that has read an edited file needs a drain, which a pod without a controller blocks.
+    lab.ssh(1, "echo >>/etc/kubelet/config.json && systemctl restart kubelet");
     env.apply_fails("cannot evict default/client from w1: these pods have no controller that would recreate them");
     env.pool["drain"] = json!({ "force": true });
     env.pool["labels"] = json!({ "node-role.kubernetes.io/web": "" });

@@ -42,8 +42,13 @@ async fn starts_and_stops_service() {
     assert_eq!(id(&host.act(Action::Start).await.unwrap()), id(&unit));
     let facts = FactsRequest { units: vec![UNIT.to_owned()], ..FactsRequest::default() };
     let facts = host.agent.client.facts(facts).await.unwrap().into_inner();
-    // Only facts have the arguments. The shell has replaced itself with `sleep 600`.
-    let expected = agent_api::Unit { arguments: vec!["600".to_owned()], ..unit };
+    // Only facts describe the process. The shell has replaced itself with `sleep 600`.
+    let agent_api::Unit { process_id, started, environment, .. } = facts.units[0].clone();
+    assert!(process_id.contains(&format!("/{}/", unit.process)), "{process_id}");
+    assert!((0..60_000_000_000).contains(&(facts.clock - started)), "{started}");
+    assert_eq!(environment["RUNTIME_DIRECTORY"].len(), 32, "a digest in place of the value");
+    let arguments = vec!["600".to_owned()];
+    let expected = agent_api::Unit { arguments, process_id, started, environment, ..unit };
     assert_eq!((facts.systemd, facts.units), (false, vec![expected]));
     assert_eq!(host.running().len(), 3, "a supervisor, the program, and what it started");
 

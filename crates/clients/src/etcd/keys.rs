@@ -16,12 +16,14 @@ impl Api {
     }
 
     /// Commits a transaction of `size` bytes that changes nothing. Like a write of Kubernetes, it passes the limits on requests and
-    /// the Raft log.
+    /// the Raft log, and shares its connection with a watch.
     ///
     /// # Errors
     /// The call fails or times out.
     #[boxed]
     pub async fn try_write(&self, size: usize) -> Result<(), CallError> {
+        // Only the write is judged. The watch has to occupy a stream meanwhile.
+        let _watch = ask("open a test watch", self.0.watch_client().watch(NO_KEY, None)).await;
         let padding = Compare::value(NO_KEY, CompareOp::Equal, vec![0; size]);
         let transaction = Txn::new().when([padding]).or_else([TxnOp::delete(NO_KEY, None)]);
         ask("commit a test transaction", self.0.kv_client().txn(transaction)).await.map(drop)

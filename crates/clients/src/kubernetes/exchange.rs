@@ -110,9 +110,20 @@ impl Api {
     /// Asks a health endpoint once.
     #[boxed]
     pub(super) async fn probe(&self, path: &str) -> Result<Answer, CallError> {
-        let call = format!("GET {path}");
-        let answer = timeout(PROBE_TIMEOUT, self.exchange(&call, Method::GET, path, None)).await;
-        answer.unwrap_or(Err(CallError::Late(call)))
+        self.send_once(&format!("GET {path}"), Method::GET, path, None).await
+    }
+
+    /// Sends a request with the timeout of a health probe, and does not repeat it.
+    #[boxed]
+    pub(super) async fn send_once(
+        &self,
+        call: &str,
+        method: Method,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<Answer, CallError> {
+        let answer = timeout(PROBE_TIMEOUT, self.exchange(call, method, path, body)).await;
+        answer.unwrap_or_else(|_| Err(CallError::Late(call.to_owned())))
     }
 
     async fn exchange(

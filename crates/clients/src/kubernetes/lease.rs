@@ -40,6 +40,8 @@ pub fn controller_address(component: &str, arguments: &[String]) -> Option<Socke
 pub struct Lease {
     /// Identity of the holder: the host name, `_`, and an ID of the process.
     pub holder: String,
+    /// The time for which the holder has been renewing the lease.
+    pub tenure: Duration,
 }
 
 #[derive(Deserialize)]
@@ -121,22 +123,6 @@ impl Api {
         }
     }
 
-    /// Returns the time for which the holder of the component's Lease has been renewing it, or `None` if it has no holder.
-    ///
-    /// # Errors
-    /// The request fails, or the response is not a Lease.
-    #[boxed]
-    pub async fn tenure(&self, component: &str) -> Result<Option<Duration>, CallError> {
-        if self.lease(component).await?.is_none() {
-            return Ok(None);
-        }
-        let found = self.get::<Object>(&format!("{LEASES}{component}")).await?;
-        Ok(found.and_then(|Object { spec, .. }| {
-            let tenure = micro_time(&spec.renew_time?)? - micro_time(&spec.acquire_time?)?;
-            Some(tenure.unsigned_abs())
-        }))
-    }
-
     /// Clears the component's Lease if `holder` still has it, so that a standby need not wait for it to expire. The holder's process
     /// must have exited.
     ///
@@ -214,7 +200,9 @@ fn read(answer: &Answer) -> Result<Option<Lease>, &'static str> {
         .and_then(http_date)
         .ok_or("the response has no valid `Date` header")?;
     let is_over = renewed + time::Duration::seconds(spec.lease_duration_seconds) < now;
-    Ok((!is_over).then_some(Lease { holder: spec.holder_identity }))
+    let acquired = spec.acquire_time.as_deref().and_then(micro_time).unwrap_or(renewed);
+    let tenure = (renewed - acquired).unsigned_abs();
+    Ok((!is_over).then_some(Lease { holder: spec.holder_identity, tenure }))
 }
 
 /// Parses a Kubernetes timestamp such as `2026-11-29T14:58:02.123456Z`, and drops the fraction of a second.

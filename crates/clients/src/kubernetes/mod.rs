@@ -127,6 +127,38 @@ impl Api {
         Ok(!self.probe("/readyz").await?.status.is_server_error())
     }
 
+    /// Sends a write through authentication, authorization, the admission plugins and the connection to etcd, without storing it.
+    /// Kubernetes lets no webhook or policy see the bindings of policies, so nothing inside the cluster can refuse this write.
+    ///
+    /// # Errors
+    /// The server rejects the write or does not answer. A server that throttles it answers with status 429 after a quarter of the
+    /// timeout in the request, so a timeout shows that the write itself hangs.
+    #[boxed]
+    pub async fn try_write(&self) -> Result<(), CallError> {
+        const CALL: &str = "make a test write";
+        let binding = serde_json::json!({
+            "apiVersion": "admissionregistration.k8s.io/v1",
+            "kind": "ValidatingAdmissionPolicyBinding",
+            "metadata": {"generateName": "ha-trial-"},
+            "spec": {"policyName": "ha-trial", "validationActions": ["Audit"]},
+        });
+        let path = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings?dryRun=All&timeout=8s";
+        let answer = self.send_once(CALL, Method::POST, path, Some(binding.to_string())).await?;
+        // `--runtime-config` can turn this resource off.
+        if answer.status.is_success() || answer.status == StatusCode::NOT_FOUND {
+            return Ok(());
+        }
+        Err(answer.into_error(CALL.to_owned()))
+    }
+
+    /// Returns true if a controller manager leads and has started all its controllers. It then adds a health check for each.
+    #[boxed]
+    pub async fn runs_controllers(&self) -> bool {
+        let Ok(answer) = self.probe("/healthz?verbose").await else { return false };
+        let text = String::from_utf8_lossy(&answer.text);
+        text.lines().any(|line| line.starts_with("[+]") && line.contains("controller"))
+    }
+
     /// Returns the server's version, such as `1.34.4`.
     ///
     /// # Errors

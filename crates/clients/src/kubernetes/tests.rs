@@ -137,10 +137,11 @@ async fn refuses_binding_without_access() {
 
 #[tokio::test]
 async fn reads_leader_lease() {
-    let held = r#"{"spec":{"holderIdentity":"a_1","leaseDurationSeconds":15,"renewTime":"2026-11-29T14:58:00.000000Z"}}"#;
+    let held = r#"{"spec":{"holderIdentity":"a_1","leaseDurationSeconds":15,"acquireTime":"2026-11-29T13:59:59.000000Z","renewTime":"2026-11-29T14:58:00.000000Z"}}"#;
     let (held, asked) = api(200, held).await;
     let lease = held.lease("kube-scheduler").await.unwrap();
-    assert_eq!(lease, Some(Lease { holder: "a_1".to_owned() }));
+    let tenure = std::time::Duration::from_secs(58 * 60 + 1);
+    assert_eq!(lease, Some(Lease { holder: "a_1".to_owned(), tenure }));
     let path = "GET /apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-scheduler";
     assert_eq!(*asked.lock().unwrap(), [path]);
     assert_eq!(api(404, "{}").await.0.lease("kube-scheduler").await.unwrap(), None);

@@ -1,7 +1,7 @@
 //! Exceptions from an HTTP proxy that a service inherits from `DefaultEnvironment=` of systemd.
 //!
 //! The exceptions must be added to the inherited `NO_PROXY`, and `Environment=` cannot refer to a variable. So a command writes the joined
-//! list to a file before each start, and systemd reads that file for the main process. No stamp covers these settings.
+//! list to a file before each start, and systemd reads that file for the main process.
 
 use super::render::render_arguments;
 

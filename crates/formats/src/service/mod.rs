@@ -10,7 +10,6 @@ mod inherited_proxy;
 mod parse;
 mod render;
 mod sandbox;
-mod stamp;
 
 #[cfg(test)]
 mod tests;
@@ -25,11 +24,13 @@ pub use self::environment::{
     Secrets, environment_path, has_secrets, render_environment, trigger_variable, with_secrets,
 };
 pub use self::inherited_proxy::{CLUSTER_DESTINATIONS, render_proxy_exceptions};
-pub use self::parse::{ParseError, parse};
-pub use self::render::{
-    render, render_arguments, render_command, render_inline, render_released, render_variable,
-};
-pub use self::stamp::stamp_text;
+pub use self::parse::{ParseError, parse, setting_names};
+pub use self::render::{render, render_arguments, render_command, render_variable};
+
+/// The number of automatic restarts from which a restart loop is recognised.
+pub const RECENT_RESTARTS: usize = 3;
+/// The longest life of a process that counts as part of a restart loop.
+pub const LONGEST_LOOP: Duration = Duration::from_mins(10);
 
 /// A program and the settings for running it. Paths are used as given on the system that runs it. No root directory is prepended,
 /// because only the author of a definition knows which arguments are paths.
@@ -43,9 +44,10 @@ pub struct Service {
     pub program: String,
     /// Arguments, passed unchanged, without the name of the binary.
     pub arguments: Vec<String>,
-    /// Variables in addition to those that systemd sets for every service. Variables set by users may be secret, so they are written to
-    /// a separate file.
+    /// Variables in addition to those that systemd sets for every service.
     pub environment: BTreeMap<String, String>,
+    /// True if users can set variables. Those may be secret, so they are written to a separate file.
+    pub has_environment_file: bool,
     /// User to run as. `None` means root, or the user of the supervisor.
     pub user: Option<String>,
     /// Group to run as. `None` means the user's primary group.
@@ -70,9 +72,9 @@ pub struct Service {
     pub wants: Vec<String>,
     /// Maximum number of open files.
     pub open_files: Option<u64>,
-    /// True if the kernel kills the service last when memory runs out. Only systemd applies this field, and it is part of no stamp.
+    /// True if the kernel kills the service last when memory runs out. Only systemd applies this field.
     pub is_killed_last: bool,
-    /// True if the service reaches [`CLUSTER_DESTINATIONS`] without a proxy that it inherits from systemd. It is part of no stamp.
+    /// True if the service reaches [`CLUSTER_DESTINATIONS`] without a proxy that it inherits from systemd.
     pub avoids_inherited_proxy: bool,
     /// Restrictions on the service. Only systemd enforces this field and the next three.
     pub hardening: BTreeSet<Hardening>,
@@ -84,7 +86,7 @@ pub struct Service {
     pub state_directories: Vec<String>,
     /// Directories below `/run` that are created for the service and removed when it stops.
     pub runtime_directories: Vec<String>,
-    /// Directories below `/var/log` that systemd creates at each start. They are part of no stamp.
+    /// Directories below `/var/log` that systemd creates at each start.
     pub log_directories: Vec<String>,
     /// Commands that run in order before each start. If one fails, the service is not started.
     pub start_pre: Vec<Vec<String>>,
@@ -151,6 +153,7 @@ impl Service {
             program: program.to_owned(),
             arguments: Vec::new(),
             environment: BTreeMap::new(),
+            has_environment_file: false,
             user: None,
             group: None,
             working_directory: None,

@@ -1,12 +1,14 @@
-//! Parser for units that [`render`] or the first release wrote. It rejects all other units, because a setting that it does not
-//! understand would be silently ignored.
+//! Parser for the units that the provider writes. It rejects all other units, because a setting that it does not understand would be
+//! silently ignored.
 
 use std::time::Duration;
 
 use super::environment::{is_in_file, parse_environment};
-use super::render::Edition;
 use super::{Definition, DefinitionError, Hardening, Restart, Service, Signal, Start, render};
 use super::{inherited_proxy, sandbox};
+
+/// The settings that a stored unit may lack, in addition to its sandbox.
+const LATER_SETTINGS: [&str; 2] = ["LimitCORE=", "RestartForceExitStatus="];
 
 /// A reason why a unit is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,7 +33,7 @@ pub enum ParseError {
 /// Parses the unit of the service `name` and its environment file. Pass an empty `environment` if the file is absent or irrelevant.
 ///
 /// # Guarantees
-/// This version of the provider, or an earlier one, renders the result as exactly `text`.
+/// [`render`] turns the result into `text`, apart from the settings that earlier releases did not write.
 ///
 /// # Errors
 /// The text is not a unit that the provider could have written.
@@ -48,19 +50,41 @@ pub fn parse(name: &str, text: &str, environment: &str) -> Result<Definition, Pa
         let read = line.split_once('=').and_then(|(key, value)| set(&mut service, key, value));
         read.ok_or(ParseError::Unknown { line: number })?;
         if line.starts_with("EnvironmentFile=") {
+            service.has_environment_file = true;
             let variables = parse_environment(environment).into_iter();
             service.environment.extend(variables.filter(|(name, _)| is_in_file(name)));
         }
     }
     let definition = Definition::new(service).map_err(ParseError::Invalid)?;
-    let ours = render(&definition);
-    let has_sandbox = text.lines().any(|it| it == sandbox::HEADING);
-    let edition = |is_released| render::text(&definition, Edition { is_released, has_sandbox });
-    if edition(false) == text || edition(true) == text {
+    let ours = without_absent_settings(&render(&definition), text);
+    if ours == text {
         return Ok(definition);
     }
     let same = ours.lines().zip(text.lines()).take_while(|(ours, theirs)| ours == theirs).count();
     Err(ParseError::Changed { line: same + 1 })
+}
+
+/// Removes those settings from a rendered unit that earlier releases did not write, and that `found` lacks.
+fn without_absent_settings(rendered: &str, found: &str) -> String {
+    let lacks = |beginning: &str| !found.lines().any(|line| line.starts_with(beginning));
+    let absent: Vec<_> = LATER_SETTINGS.into_iter().filter(|it| lacks(it)).collect();
+    let mut is_in_absent_sandbox = false;
+    let mut text = String::new();
+    for line in rendered.lines() {
+        if line == sandbox::HEADING || line.is_empty() {
+            is_in_absent_sandbox = line == sandbox::HEADING && lacks(sandbox::HEADING);
+        }
+        if !is_in_absent_sandbox && !absent.iter().any(|it| line.starts_with(it)) {
+            text.extend([line, "\n"]);
+        }
+    }
+    text
+}
+
+/// Lists the names of the settings in any unit or drop-in.
+pub fn setting_names(text: &str) -> Vec<String> {
+    let names = text.lines().filter_map(|line| Some(line.split_once('=')?.0.trim()));
+    names.filter(|name| name.chars().all(char::is_alphanumeric)).map(str::to_owned).collect()
 }
 
 /// Applies one setting to `service`. The caller verifies its position and spelling by rendering the unit again.

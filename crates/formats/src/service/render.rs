@@ -11,22 +11,6 @@ use super::{Definition, Restart, Start};
 /// restart here, because an administrator who sends one by hand does not want the service to stay down.
 const ASKS_TO_END: &str = "SIGHUP SIGINT SIGTERM SIGPIPE";
 
-/// Renders the unit file.
-pub fn render(definition: &Definition) -> String {
-    text(definition, Edition { is_released: false, has_sandbox: true })
-}
-
-/// Renders the unit with all variables inline, for a service that has no environment file.
-pub fn render_inline(definition: &Definition) -> String {
-    text(definition, Edition { is_released: true, has_sandbox: true })
-}
-
-/// Renders the unit as the first release did. The stamps of started processes are digests of this text, so settings that were added to
-/// units later cause no restart.
-pub fn render_released(definition: &Definition) -> String {
-    text(definition, Edition { is_released: true, has_sandbox: false })
-}
-
 /// Renders a one-shot unit, whose start completes when the command exits. Line breaks are escaped, so a script stays one argument.
 pub fn render_command(argv: &[String]) -> String {
     format!("[Service]\nType=oneshot\nExecStart={}\n", render_arguments(argv))
@@ -43,18 +27,8 @@ pub fn render_variable(name: &str, value: &str) -> String {
     format!("Environment={word}")
 }
 
-/// A variant of the unit format, defined by which later additions it includes.
-#[derive(Clone, Copy)]
-pub(super) struct Edition {
-    /// True for the format of the first release: variables are inline, and there is no `LimitCORE` or `RestartForceExitStatus`.
-    pub(super) is_released: bool,
-    pub(super) has_sandbox: bool,
-}
-
-pub(super) fn text(
-    definition: &Definition,
-    Edition { is_released, has_sandbox }: Edition,
-) -> String {
+/// Renders the unit file.
+pub fn render(definition: &Definition) -> String {
     let it = definition;
     let mut unit = Text(
         "# Written by terraform-provider-ha. The next apply undoes changes.\n[Unit]\n".to_owned(),
@@ -78,10 +52,11 @@ pub(super) fn text(
     if let Some(path) = &it.working_directory {
         unit.set("WorkingDirectory", &literal(path));
     }
-    for (name, value) in it.environment.iter().filter(|it| is_released || !is_in_file(it.0)) {
+    let is_inline = |name: &str| !(it.has_environment_file && is_in_file(name));
+    for (name, value) in it.environment.iter().filter(|(name, _)| is_inline(name)) {
         unit.set("Environment", &quoted(&format!("{name}={value}")));
     }
-    if !is_released {
+    if it.has_environment_file {
         // The `-` makes the file optional, so the unit is the same with and without it.
         unit.set("EnvironmentFile", &format!("-{}", environment_path(&definition.unit())));
     }
@@ -102,7 +77,7 @@ pub(super) fn text(
             Restart::OnFailure => "on-failure",
         },
     );
-    if it.restart == Restart::OnFailure && !is_released {
+    if it.restart == Restart::OnFailure {
         unit.set("RestartForceExitStatus", ASKS_TO_END);
     }
     unit.set("RestartSec", &time(it.restart_delay));
@@ -117,16 +92,14 @@ pub(super) fn text(
         // The value of the kubelet. Pods have -997 or more, and -1000 would rule out a kill altogether.
         unit.set("OOMScoreAdjust", "-999");
     }
-    if !is_released {
-        // A core dump would contain the keys that were in memory.
-        unit.set("LimitCORE", "0");
-    }
+    // A core dump would contain the keys that were in memory.
+    unit.set("LimitCORE", "0");
     if !it.state_directories.is_empty() {
         unit.list("StateDirectory", &it.state_directories);
         unit.set("StateDirectoryMode", "0700");
     }
     unit.list("RuntimeDirectory", &it.runtime_directories);
-    if !it.log_directories.is_empty() && !is_released {
+    if !it.log_directories.is_empty() {
         unit.list("LogsDirectory", &it.log_directories);
         unit.set("LogsDirectoryMode", "0700");
     }
@@ -140,12 +113,10 @@ pub(super) fn text(
         unit.set("CapabilityBoundingSet", &names.join(" "));
         unit.set("AmbientCapabilities", &names.join(" "));
     }
-    if it.avoids_inherited_proxy && !is_released {
+    if it.avoids_inherited_proxy {
         unit.0.extend([&render_proxy_exceptions(&it.name, CLUSTER_DESTINATIONS), "\n"]);
     }
-    if has_sandbox {
-        unit.sandbox(&sandbox::settings(it));
-    }
+    unit.sandbox(&sandbox::settings(it));
 
     unit.section("Install");
     unit.set("WantedBy", "multi-user.target");

@@ -1,8 +1,7 @@
 //! Sandbox settings that deny hardened services access to devices, kernel settings, namespaces, and uncommon system calls and socket
 //! types.
 //!
-//! The settings are derived from the service and are not part of any stamp. They therefore cause no restart, and take effect at the next
-//! start. They are documented in systemd.exec(5); an older systemd ignores those that it does not know.
+//! The settings are derived from the service, and are documented in systemd.exec(5). An older systemd ignores those that it does not know.
 
 use super::{Hardening, Service};
 

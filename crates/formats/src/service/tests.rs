@@ -79,6 +79,7 @@ fn full() -> Service {
             ("HA_ETCD_GENERATION".to_owned(), "2".to_owned()),
             ("PRICE".to_owned(), r#"5$ "or" 50% \n"#.to_owned()),
         ]),
+        has_environment_file: true,
         user: Some("etcd".to_owned()),
         group: Some("etcd".to_owned()),
         working_directory: Some("/var/lib/a b".to_owned()),
@@ -135,7 +136,6 @@ fn hides_secret_variables() {
 
 #[test]
 fn reads_released_unit() {
-    let definition = Definition::new(full()).unwrap();
     let released = without_sandbox()
         .replace("RestartForceExitStatus=SIGHUP SIGINT SIGTERM SIGPIPE\n", "")
         .replace("LimitCORE=0\n", "")
@@ -144,7 +144,7 @@ fn reads_released_unit() {
             "EnvironmentFile=-/etc/systemd/system/etcd.env",
             r#"Environment="PRICE=5$ \"or\" 50%% \\n""#,
         );
-    assert_eq!(render_released(&definition), released);
+    let definition = Definition::new(Service { has_environment_file: false, ..full() }).unwrap();
     // An environment file left over from a newer unit that was rolled back is ignored.
     assert_eq!(parse("etcd", &released, "B=\"1\"\n"), Ok(definition));
 }
@@ -274,12 +274,11 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn reads_every_rendered_unit(service in any_service()) {
-        let definition = Definition::new(service).unwrap();
-        for text in [render(&definition), render_released(&definition)] {
-            let environment = render_environment(&definition, &Secrets::default());
-            prop_assert_eq!(parse(&definition.name, &text, &environment), Ok(definition.clone()));
-        }
+    fn reads_every_rendered_unit(service in any_service(), has_environment_file: bool) {
+        let definition = Definition::new(Service { has_environment_file, ..service }).unwrap();
+        let environment = render_environment(&definition, &Secrets::default());
+        let text = render(&definition);
+        prop_assert_eq!(parse(&definition.name, &text, &environment), Ok(definition.clone()));
     }
 
     /// The parser accepts only units that the provider could have written.
@@ -292,7 +291,7 @@ proptest! {
         text.insert(at.index(text.len()), sign.chars().next().unwrap());
         let text: String = text.into_iter().collect();
         if let Ok(read) = parse(&definition.name, &text, "") {
-            prop_assert!([render(&read), render_released(&read)].contains(&text));
+            prop_assert_eq!(render(&read), text);
         }
     }
 

@@ -86,6 +86,7 @@ pub use self::desired::extra_args::{ArgumentError, Arguments, Component, Environ
 pub use self::desired::known_options::{
     LockedGate, OptionKind, UnknownOption, check_gate_value, check_option,
 };
+pub use self::desired::node_masks::{MaskError, check_node_masks};
 pub(crate) use self::desired::oidc_flags;
 pub use self::desired::serving_certificates::ServingCertificate;
 pub use self::desired::shared_ca::{SharedCa, is_new_ca, shares_ca};
@@ -95,11 +96,7 @@ pub use self::desired::value_types::{
 pub use self::desired::version::{MINORS, Minor, Version, VersionError};
 pub use self::desired::{Admission, Audit, Desired, Encryption, Etcd, Extras, Spec, TlsVersion};
 pub use self::files::admission::{ALWAYS_ADMIT, POD_SECURITY, PodSecurity};
-pub use self::files::audit::released_audit_policy;
-pub use self::files::authentication::{
-    ClaimRule, Jwt, Mapping, Rule, is_read_in_part, issuer_section, read_at_start,
-    without_component_rule,
-};
+pub use self::files::authentication::{ClaimRule, Jwt, Mapping, Rule, has_issuers, issuer_section};
 pub use self::files::authorization::{ADMINISTRATORS, Authorizer, OWN_AUTHORIZERS};
 pub use self::files::certificates::{CaKind, KUBELET_CLIENT};
 pub(crate) use self::files::command_lines::DEFAULT_PLUGINS;
@@ -109,6 +106,7 @@ pub use self::files::etcd_proxy::{ProxyState, Route, proxy_service};
 pub use self::files::keyring::{AccountKey, Keyring, Kms, NamedKey};
 pub use self::files::layout::{API_SERVER_LEAVES, Layout, PROXY_SETTINGS};
 pub use self::files::secret_file::{SecretFile, has_version, is_secret_file};
+pub use self::files::start_settings::StartSettings;
 pub use self::files::units::{GENERATION, service};
 pub use self::files::{ConfigFile, EncryptionKey, files};
 pub use self::observed::deployed_files::settings;
@@ -128,4 +126,6 @@ pub use self::refusal::warnings::{Warning, warnings};
 pub use self::refusal::{Refusal, Subject, upgrade_advice};
 pub use self::steps::Step;
 pub use self::steps::predict::predict;
-pub use self::steps::restart_reasons::{changed_settings, describe_steps, renders_same};
+pub use self::steps::restart_reasons::{
+    changed_settings, describe_steps, renders_same, starts_same,
+};

@@ -67,6 +67,7 @@ mod observed;
 mod phases;
 mod refusal;
 pub mod restore;
+mod start_settings;
 mod steps;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -97,6 +98,7 @@ pub use self::phases::next;
 pub use self::refusal::Refusal;
 pub use self::refusal::subject::Subject;
 pub use self::refusal::warnings::{Warning, warnings};
+pub use self::start_settings::StartSettings;
 pub use self::steps::predict::predict;
 pub use self::steps::{RemovalReason, Step, snapshots, state_directory};
 pub use formats::defragmentation::with_headroom;

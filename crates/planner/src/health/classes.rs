@@ -56,12 +56,15 @@ impl Fault {
                 (Impact::Outage, Repair::Apply, Origin::Service)
             }
             Self::NotReady(_) => (Impact::Outage, Repair::Apply, Origin::Dependency),
-            Self::Disabled | Self::MissingProgram(_) | Self::RefusedWrites(_) => {
-                (Impact::Risk, Repair::Apply, Origin::Service)
-            }
+            Self::Disabled
+            | Self::Deviates(_)
+            | Self::MissingProgram(_)
+            | Self::RefusedWrites(_) => (Impact::Risk, Repair::Apply, Origin::Service),
             Self::OutOfDisk | Self::ReadOnlyDisk => (Impact::Outage, Repair::User, Origin::Disk),
             Self::CutOff { .. }
             | Self::Unreached { .. }
+            | Self::FailedWrite(_)
+            | Self::NoLeader
             | Self::VrrpFault
             | Self::UnheldAddress(_) => (Impact::Outage, Repair::User, Origin::Dependency),
             Self::Sysctl(setting) if setting.stops_traffic => {
@@ -69,6 +72,7 @@ impl Fault {
             }
             // The refresh of the resource reports `Lags` and `LockedOut` as drift, with the subject that its plan needs.
             Self::OutOfService { .. }
+            | Self::Unstable(_)
             | Self::OutOfMemory
             | Self::NoQuorum
             | Self::Lags
@@ -83,6 +87,8 @@ impl Fault {
             | Self::QuotaNearlyFull(_)
             | Self::DiskNearlyFull { .. }
             | Self::LoopbackExpires(_)
+            | Self::Overridden(_)
+            | Self::DoubtfulSettings
             | Self::RestartPending(_)
             | Self::LacksProxy { .. }
             | Self::SilentPeer { .. }

@@ -8,6 +8,7 @@ use formats::backup::DirectoryFault;
 
 use super::Evidence;
 use super::Finding;
+use crate::launch::Deviation;
 use crate::log::{Run, decisive_line};
 use crate::name::List;
 use crate::node_pool::sysctl::Overridden;
@@ -56,6 +57,18 @@ pub enum Fault {
     },
     /// The process exits again and again.
     RestartLoop,
+    /// The process works now, but its predecessors have all exited within a short time. The field counts the restarts.
+    Unstable(u32),
+    /// The process runs with settings that the provider has not given it.
+    Deviates(Deviation),
+    /// The drop-in with this path replaces the command of the unit, or one of its variables.
+    Overridden(String),
+    /// The process is from before the provider kept a record of its settings, and its files have changed since it started.
+    DoubtfulSettings,
+    /// The API server is ready, but a write fails for this reason.
+    FailedWrite(String),
+    /// No controller manager or no scheduler keeps the lease.
+    NoLeader,
     /// The process is stopped by a signal or by the cgroup freezer.
     Frozen,
     /// The unit does not start when the host boots.
@@ -213,6 +226,12 @@ impl Fault {
                 "is out of service, because Terraform was about to destroy the machine"
             }
             Self::RestartLoop => "exits at every start",
+            Self::Unstable(_) => "keeps exiting",
+            Self::Deviates(_) => Deviation::HEADLINE,
+            Self::Overridden(_) => "has a drop-in that overrides its command or its environment",
+            Self::DoubtfulSettings => "may run with settings that its files no longer have",
+            Self::FailedWrite(_) => "is ready, but accepts no writes",
+            Self::NoLeader => "has no leader that keeps its lease",
             Self::Frozen => "is frozen",
             Self::Disabled => "is disabled and will not start at the next boot",
             Self::NoAnswer => "does not answer",
@@ -301,7 +320,12 @@ impl Fault {
                     .to_owned()
             }
             Self::Sysctl(it) => it.measurement(),
-            Self::RefusedWrites(cause) | Self::FailedSnapshot(cause) => cause.clone(),
+            Self::Unstable(restarts) => format!("{restarts} restarts"),
+            Self::Deviates(deviation) => deviation.to_string(),
+            Self::RefusedWrites(text)
+            | Self::FailedSnapshot(text)
+            | Self::FailedWrite(text)
+            | Self::Overridden(text) => text.clone(),
             _ => return None,
         })
     }

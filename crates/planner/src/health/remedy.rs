@@ -24,6 +24,22 @@ impl Fault {
             Self::RestartLoop => {
                 format!("Run `terraform apply`, which repairs edited files and damaged etcd data. If the service still exits, `journalctl -u {service}` on that host shows why.")
             }
+            Self::Unstable(_) => {
+                format!("Read why it exits with `journalctl -u {service}` on that host. This problem ends once a process has run for longer than the last ones did.")
+            }
+            Self::Deviates(_) => {
+                "Run `terraform apply`, which restarts the service with the configured settings. To keep a change, add it to the configuration first.".to_owned()
+            }
+            Self::Overridden(_) => {
+                "Move what you need from that file into the configuration. Then delete the file, run `systemctl daemon-reload` on that host, and apply.".to_owned()
+            }
+            Self::DoubtfulSettings => format!("To be sure, run {restart}."),
+            Self::FailedWrite(_) => {
+                format!("If this began with a change of etcd or of the API servers, revert that change and apply. `journalctl -u {service}` on that host may show the cause.")
+            }
+            Self::NoLeader => {
+                format!("`journalctl -u {service}` on those hosts shows the cause. Correct a setting that makes the leader exit and apply, or repair the webhook that refuses writes to Leases.")
+            }
             Self::OutOfDisk | Self::DiskNearlyFull { .. } => {
                 "Free space on that disk, or enlarge it. `df -h` on the host shows the usage.".to_owned()
             }

@@ -74,8 +74,9 @@ mod tests {
     fn repairs_only_units_that_run() {
         let unit = Unit { host: "a".to_owned(), name: "x.service".to_owned() };
         let decide = |activity, is_enabled, is_frozen| {
+            let (age, earlier_life) = (Duration::ZERO, Duration::ZERO);
             let service =
-                Service { activity, is_enabled, is_frozen, restarts: 0, age: Duration::ZERO };
+                Service { activity, is_enabled, is_frozen, restarts: 0, age, earlier_life };
             next(&[(unit.clone(), service)])
         };
         assert_eq!(decide(Activity::Running, true, false), Next::Done);

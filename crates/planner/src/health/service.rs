@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use formats::service::{LONGEST_LOOP, RECENT_RESTARTS};
+
 use super::Fault;
 
 /// A process that has never exited counts as running after this long.
@@ -26,6 +28,8 @@ pub struct Service {
     pub restarts: u32,
     /// The time since the main process started.
     pub age: Duration,
+    /// The longest life of the last processes, if they all ended within a short time. Otherwise zero.
+    pub earlier_life: Duration,
 }
 
 /// The state that the service manager reports.
@@ -55,6 +59,19 @@ pub enum Verdict {
 }
 
 impl Service {
+    /// Derives [`Self::earlier_life`] from the times of the last automatic restarts, in seconds and the oldest first.
+    pub fn earlier_life(restart_times: &[i64]) -> Duration {
+        let lives = restart_times.windows(2).map(|pair| pair[1].abs_diff(pair[0]));
+        let longest = Duration::from_secs(lives.max().unwrap_or_default());
+        let is_loop = RECENT_RESTARTS <= restart_times.len() && longest <= LONGEST_LOOP;
+        if is_loop { longest } else { Duration::ZERO }
+    }
+
+    /// Returns true if the process has not yet outlived the ones that exited before it.
+    pub fn is_unstable(&self) -> bool {
+        !self.earlier_life.is_zero() && self.age <= self.earlier_life
+    }
+
     /// Counts the exits since the last requested start.
     pub fn exits(&self) -> u32 {
         self.restarts.saturating_add((self.activity == Activity::AwaitsRestart).into())
@@ -71,10 +88,13 @@ impl Service {
     pub fn verdict(&self, first: &Self, watched: Duration) -> Verdict {
         let stable = if self.restarts == 0 { STARTED } else { RECOVERED };
         let is_over = MAX_WATCH <= watched;
+        let may_prove_itself =
+            self.is_unstable() && self.earlier_life + watched < self.age + MAX_WATCH;
         match self.activity {
             Activity::Stopped | Activity::Failed => Verdict::Faulty(Fault::Stopped),
             _ if self.is_frozen => Verdict::Faulty(Fault::Frozen),
             _ if first.exits() < self.exits() => Verdict::Faulty(Fault::RestartLoop),
+            Activity::Running if may_prove_itself && !is_over => Verdict::Open,
             Activity::Running if stable <= self.age || is_over => Verdict::Runs,
             _ if !is_over => Verdict::Open,
             _ if 0 < self.exits() => Verdict::Faulty(Fault::RestartLoop),
@@ -98,12 +118,15 @@ mod tests {
     fn looping(life: u64, at: u64) -> Service {
         let (restarts, into) = (at / (life + 1000), at % (life + 1000));
         let is_running = into < life;
+        let last = restarts.saturating_sub(2).max(1)..=restarts;
+        let times: Vec<_> = last.map(|it| (it * (life + 1000) / 1000).cast_signed()).collect();
         Service {
             activity: if is_running { Activity::Running } else { Activity::AwaitsRestart },
             is_enabled: true,
             is_frozen: false,
             restarts: restarts.try_into().unwrap(),
             age: Duration::from_secs(if is_running { into / 1000 } else { 0 }),
+            earlier_life: Service::earlier_life(&times),
         }
     }
 
@@ -120,6 +143,18 @@ mod tests {
                 assert_eq!(verdict, Verdict::Faulty(Fault::RestartLoop), "{life} ms at {begin}");
             }
         }
+    }
+
+    #[test]
+    fn finds_slow_loop_at_any_moment() {
+        for life in [6_000, 20_000, 45_000, 300_000] {
+            for begin in (4 * life..6 * life).step_by(370) {
+                let is_looping = watch(|at| looping(life, begin + at)) != Verdict::Runs;
+                assert!(is_looping || looping(life, begin).is_unstable(), "{life} ms at {begin}");
+            }
+        }
+        let outlived = Service { age: Duration::from_secs(22), ..looping(20_000, 100_000) };
+        assert!(!outlived.is_unstable() && !looping(3_600_000, 20_000_000).is_unstable());
     }
 
     #[test]

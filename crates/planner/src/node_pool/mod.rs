@@ -20,8 +20,8 @@ pub use self::desired::quantities::{InvalidQuantity, QuantityError, check_quanti
 pub use self::desired::{runtime_support, software};
 pub use self::files::{
     ClusterSettings, HostSettings, Proxy, RESERVED_FIELDS, RESERVED_FLAGS, Runtime, Settings,
-    api_proxy, drop_ins, firewall, paths, registries, release_of_client, top_level_keys,
-    with_shims_killed_on_stop,
+    StartSettings, api_proxy, drop_ins, firewall, paths, registries, release_of_client,
+    top_level_keys, with_shims_killed_on_stop,
 };
 pub use self::objects::addons::addons;
 pub use self::objects::node;

@@ -12,6 +12,13 @@ use serde::{Deserialize, Serialize};
 pub enum Check {
     /// The etcd member commits a write.
     EtcdWrite,
+    /// An API server that uses the etcd cluster accepts a write.
+    ClientWrite {
+        /// The name of its control plane.
+        control_plane: String,
+        /// The name of its node.
+        node: String,
+    },
     /// The API server admits a write that no webhook or policy can refuse.
     ApiWrite,
     /// The API server gets a write through the cluster's webhooks and policies, if another API server does.
@@ -85,7 +92,11 @@ impl Check {
                 let server = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
                 Some(Self::Balanced { server, path: path.clone(), name: name.clone() })
             }
-            Self::Leaders | Self::Takeover | Self::Endpoint(_) | Self::Snapshot => None,
+            Self::ClientWrite { .. }
+            | Self::Leaders
+            | Self::Takeover
+            | Self::Endpoint(_)
+            | Self::Snapshot => None,
         }
     }
 
@@ -133,6 +144,12 @@ impl Report {
         passed.map(|(check, _)| check.clone()).collect()
     }
 
+    /// Lists the checks by which a change may be judged. A broken host has none, because whatever it still passes is worth less than
+    /// its repair.
+    pub(super) fn baseline(&self) -> BTreeSet<Check> {
+        if self.may_work() { self.passed() } else { BTreeSet::new() }
+    }
+
     /// Returns true if the service answers, and no other host could show that it should pass more checks.
     pub(super) fn is_flawless(&self) -> bool {
         let mut comparable = self.outcomes().filter(|(check, _)| check.comparable().is_some());
@@ -158,6 +175,9 @@ impl fmt::Display for Check {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::EtcdWrite => f.write_str("its etcd member accepts writes"),
+            Self::ClientWrite { control_plane, node } => {
+                write!(f, "the API server of {control_plane} on {node} accepts writes")
+            }
             Self::ApiWrite => f.write_str("its API server accepts writes"),
             Self::Admission => f.write_str("its API server admits what the others admit"),
             Self::Balanced { path, .. } => {

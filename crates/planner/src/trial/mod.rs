@@ -4,6 +4,7 @@
 
 mod candidate;
 mod checks;
+mod host;
 mod round;
 #[cfg(test)]
 mod tests;
@@ -15,10 +16,11 @@ use serde::{Deserialize, Serialize};
 pub use self::candidate::{Baseline, Failure, Regression};
 use self::candidate::{Candidate, Occasion, Verdict};
 pub use self::checks::{Check, Outcome, Outcomes, Report};
+use self::host::{Host, Measurement, Phase};
 pub use self::round::{NeedsReport, Proposal, Round, Ruling};
 
-/// The purpose of a run. The first four are ordered by how much of the configuration is unproven.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The purpose of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
     /// A create or a destroy. Nothing is checked.
@@ -34,6 +36,28 @@ pub enum Mode {
     Undo,
 }
 
+impl Mode {
+    /// Returns true if the run gives hosts other settings than the last successful apply did, or takes such settings back.
+    pub fn changes_settings(self) -> bool {
+        matches!(self, Self::Lasting | Self::Reversible | Self::Undo)
+    }
+
+    /// Returns true if the configuration of this run no longer has the kind of edit that an `earlier` run has made.
+    fn has_reverted(self, earlier: Self) -> bool {
+        matches!(
+            (self, earlier),
+            (Self::Repair, Self::Lasting | Self::Reversible) | (Self::Lasting, Self::Reversible)
+        )
+    }
+}
+
+/// The number of hosts in the phases that a ruling can change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    on_trial: usize,
+    measured: usize,
+}
+
 /// A check that changed hosts fail, and that no host passed before their change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unjudged {
@@ -45,27 +69,11 @@ pub struct Unjudged {
     pub cause: String,
 }
 
-/// The state of a host before its change.
-#[derive(Clone, Debug)]
-struct Before {
-    baseline: Baseline,
-    may_work: bool,
-}
-
 /// The progress of a change over the hosts of a layer. The run that undoes the change continues with the same value.
 #[derive(Clone, Debug, Default)]
 pub struct Trial {
     mode: Mode,
-    /// The hosts that are on trial now.
-    candidates: BTreeMap<String, Candidate>,
-    /// The hosts that an earlier apply has left on trial, for an edit that has been reverted since. They delay nothing.
-    reverted: BTreeMap<String, Baseline>,
-    /// The hosts that the next step would change.
-    upcoming: BTreeMap<String, Before>,
-    /// The hosts that an undo has to reach.
-    changed: BTreeMap<String, Baseline>,
-    /// The hosts that were on trial when the undo began.
-    failed: BTreeSet<String>,
+    hosts: BTreeMap<String, Host>,
     /// True once a host has passed after a change in this run.
     is_proven: bool,
     unjudged: Option<Unjudged>,
@@ -84,13 +92,14 @@ impl Trial {
 
     /// Continues the trial of a host that an earlier apply has left open.
     pub fn inherit(&mut self, host: String, baseline: Baseline, answers: bool) {
-        let is_reverted = self.mode < baseline.mode.unwrap_or(Mode::Lasting);
+        let is_reverted = self.mode.has_reverted(baseline.mode.unwrap_or(Mode::Lasting));
+        let host = self.hosts.entry(host).or_default();
         // No unproven setting can follow a silent host in a run without an edit.
         if is_reverted || (self.mode == Mode::Repair && !answers) {
-            self.reverted.insert(host, baseline);
+            host.reverted = Some(baseline);
         } else {
-            self.changed.insert(host.clone(), baseline.clone());
-            self.candidates.insert(host, Candidate::inherited(baseline));
+            host.original = Some(baseline.clone());
+            host.phase = Phase::OnTrial(Candidate::inherited(baseline));
         }
     }
 
@@ -113,26 +122,18 @@ impl Trial {
 
     /// Notes that an allowed step begins. Its hosts go on trial, or get new time.
     pub fn begin(&mut self, proposal: &Proposal) {
-        let mut upcoming = std::mem::take(&mut self.upcoming);
-        match proposal {
-            Proposal::Change(hosts) | Proposal::Join(hosts) => {
-                for host in hosts {
-                    let on_trial = self.candidates.get(host).map(|it| it.baseline.clone());
-                    if let Some(baseline) =
-                        on_trial.or_else(|| Some(upcoming.remove(host)?.baseline))
-                    {
-                        self.changed.entry(host.clone()).or_insert_with(|| baseline.clone());
-                        self.candidates.insert(host.clone(), Candidate::new(baseline));
-                    }
+        for (name, host) in &mut self.hosts {
+            match proposal {
+                Proposal::Change(hosts) | Proposal::Join(hosts) if hosts.contains(name) => {
+                    host.change();
                 }
-            }
-            Proposal::Remove(hosts) => {
-                for host in hosts {
-                    self.candidates.remove(host);
-                    self.changed.remove(host);
+                Proposal::Remove(hosts) if hosts.contains(name) => {
+                    (host.phase, host.original) = (Phase::Settled, None);
                 }
+                // Any other step may change the results of the checks.
+                _ if matches!(host.phase, Phase::Measured(_)) => host.phase = Phase::Settled,
+                _ => {}
             }
-            Proposal::Add(_) | Proposal::Other | Proposal::End => {}
         }
     }
 
@@ -140,18 +141,22 @@ impl Trial {
     pub fn succeed(&mut self, proposal: &Proposal) {
         if let (Mode::Undo, Proposal::Change(hosts) | Proposal::Join(hosts)) = (self.mode, proposal)
         {
-            self.changed.retain(|host, _| !hosts.contains(host));
+            for (_, host) in self.hosts.iter_mut().filter(|(name, _)| hosts.contains(*name)) {
+                host.original = None;
+            }
         }
     }
 
     /// Notes the end of a run.
     pub fn end(&mut self, has_succeeded: bool, answering: &BTreeSet<String>) {
-        if has_succeeded && self.mode != Mode::Undo {
-            self.reverted.retain(|host, _| !answering.contains(host));
-        }
-        // If the previous settings do not help, the host is broken for another reason, and must not block later applies.
-        if self.mode == Mode::Undo {
-            self.candidates.retain(|host, _| self.changed.contains_key(host));
+        for (name, host) in &mut self.hosts {
+            if self.mode != Mode::Undo && has_succeeded && answering.contains(name) {
+                host.reverted = None;
+            }
+            // If the previous settings do not help, the host is broken for another reason, and must not block later applies.
+            if self.mode == Mode::Undo && host.original.is_none() {
+                host.phase = Phase::Settled;
+            }
         }
     }
 
@@ -159,56 +164,60 @@ impl Trial {
     /// passed keep the change.
     pub fn undo(&mut self, includes_passed: bool) -> Vec<String> {
         self.mode = Mode::Undo;
-        self.failed = self.candidates.keys().cloned().collect();
-        self.changed.retain(|host, _| includes_passed || self.failed.contains(host));
-        for (host, baseline) in &self.changed {
-            self.candidates.insert(host.clone(), Candidate::new(baseline.clone()));
-        }
-        self.changed.keys().cloned().collect()
+        self.hosts.values_mut().for_each(|host| host.undo(includes_passed));
+        self.to_undo().into_iter().map(str::to_owned).collect()
     }
 
     /// Lists the hosts that still have the settings which this run is to undo.
     pub fn to_undo(&self) -> Vec<&str> {
-        if self.mode != Mode::Undo {
-            return Vec::new();
-        }
-        self.changed.keys().map(String::as_str).collect()
+        self.names(|host| self.mode == Mode::Undo && host.original.is_some()).collect()
     }
 
-    /// Lists the hosts whose failure this run undoes.
+    /// Lists the hosts whose failure this run is about to undo.
     pub fn failed(&self) -> impl Iterator<Item = &str> {
-        self.failed.iter().map(String::as_str)
+        self.names(|host| matches!(host.phase, Phase::Failed(_)))
     }
 
     /// Lists the new hosts that have not passed.
     pub fn unproven_new_hosts(&self) -> Vec<String> {
-        let new = self.candidates.iter().filter(|(_, it)| it.baseline.is_new);
-        new.map(|(host, _)| host.clone()).collect()
+        let new = self.names(|host| host.candidate().is_some_and(|it| it.baseline.is_new));
+        new.map(str::to_owned).collect()
     }
 
     /// Returns the baselines that a later apply needs if this one ends now.
     pub fn open_baselines(&self) -> BTreeMap<String, Baseline> {
-        let mut open: BTreeMap<_, _> =
-            self.candidates.iter().map(|(host, it)| (host.clone(), it.baseline.clone())).collect();
-        // Such a host may have the reverted edit until it has passed, and that edit may come back.
-        open.extend(self.reverted.clone());
-        open.retain(|_, baseline| !baseline.is_empty());
-        open
+        let open = self.hosts.iter().filter_map(|(name, host)| {
+            // A host may have a reverted edit until it has passed, and that edit may come back.
+            let baseline = host.reverted.as_ref().or(host.candidate().map(|it| &it.baseline))?;
+            (!baseline.is_empty()).then(|| (name.clone(), baseline.clone()))
+        });
+        open.collect()
     }
 
     /// Returns true if a host has not passed yet.
     pub fn has_candidates(&self) -> bool {
-        !self.candidates.is_empty()
+        0 < self.progress().on_trial
     }
 
     /// Returns a value that changes when a ruling has ended a trial, or has checked a host before its change.
-    pub fn progress(&self) -> [usize; 2] {
-        [self.candidates.len(), self.upcoming.len()]
+    pub fn progress(&self) -> Progress {
+        Progress {
+            on_trial: self.names(|host| host.candidate().is_some()).count(),
+            measured: self.names(|host| matches!(host.phase, Phase::Measured(_))).count(),
+        }
     }
 
     /// Returns the hosts on which an edit could not be tried.
     pub fn unjudged(&self) -> Option<&Unjudged> {
         self.unjudged.as_ref()
+    }
+
+    fn names(&self, is_meant: impl Fn(&Host) -> bool) -> impl Iterator<Item = &str> {
+        self.hosts.iter().filter(move |(_, host)| is_meant(host)).map(|(name, _)| name.as_str())
+    }
+
+    fn candidate(&self, name: &str) -> Option<&Candidate> {
+        self.hosts.get(name)?.candidate()
     }
 
     fn is_edit(&self) -> bool {
@@ -222,14 +231,18 @@ impl Trial {
         hosts: &BTreeSet<String>,
     ) -> Result<Ruling, NeedsReport> {
         let mut reaches_working_host = false;
-        for host in hosts {
-            if self.candidates.contains_key(host) {
-                continue;
-            }
-            if !self.upcoming.contains_key(host) {
-                self.upcoming.insert(host.clone(), self.before(round, host)?);
-            }
-            reaches_working_host |= self.upcoming[host].may_work;
+        for name in hosts {
+            reaches_working_host |= match self.hosts.get(name).map(|host| &host.phase) {
+                Some(Phase::OnTrial(_) | Phase::Failed(_)) => false,
+                Some(Phase::Measured(measurement)) => measurement.may_work,
+                Some(Phase::Settled) | None => {
+                    let measurement = self.measure(round, name)?;
+                    let may_work = measurement.may_work;
+                    self.hosts.entry(name.clone()).or_default().phase =
+                        Phase::Measured(measurement);
+                    may_work
+                }
+            };
         }
         if reaches_working_host { self.conclude(round, hosts) } else { Ok(Ruling::Allow) }
     }
@@ -246,18 +259,17 @@ impl Trial {
         // The rebuild of a host is a repair, unless the previous settings may bring back a service that has worked.
         let mut rebuilt = hosts.clone();
         if self.mode == Mode::Reversible {
-            rebuilt.retain(|host| {
-                self.candidates.get(host).is_none_or(|it| it.baseline.passed.is_empty())
-            });
+            rebuilt
+                .retain(|host| self.candidate(host).is_none_or(|it| it.baseline.passed.is_empty()));
         }
         self.conclude(round, &rebuilt)
     }
 
-    fn before(&self, round: &Round, host: &str) -> Result<Before, NeedsReport> {
+    fn measure(&self, round: &Round, host: &str) -> Result<Measurement, NeedsReport> {
         let report = round.report(host)?;
         let is_new = matches!(round.proposal, Proposal::Join(_)) && !report.may_work();
         let mut baseline = Baseline {
-            passed: report.passed(),
+            passed: report.baseline(),
             is_new,
             mode: Some(self.mode),
             ..Baseline::default()
@@ -266,15 +278,15 @@ impl Trial {
             let own = baseline.passed.iter().filter_map(Check::comparable).collect();
             baseline.passed_by_others = &round.passed_by_others(host)? - &own;
         }
-        Ok(Before { baseline, may_work: report.may_work() })
+        Ok(Measurement { baseline, may_work: report.may_work() })
     }
 
     /// Ends an undo before the rest of the edit, such as an upgrade or a removal.
     fn rule_on_undo(&mut self, round: &Round) -> Result<Ruling, NeedsReport> {
-        let is_undone = !self.changed.keys().any(|host| round.answering.contains(host));
+        let is_undone = !self.to_undo().into_iter().any(|host| round.answering.contains(host));
         let continues_edit = match &round.proposal {
             Proposal::Change(hosts) | Proposal::Join(hosts) | Proposal::Add(hosts) => {
-                hosts.iter().any(|host| !self.candidates.contains_key(host))
+                hosts.iter().any(|host| self.candidate(host).is_none())
             }
             Proposal::Remove(_) => true,
             Proposal::Other | Proposal::End => false,
@@ -294,8 +306,9 @@ impl Trial {
         if self.mode != Mode::Reversible {
             return Ok(Ruling::Allow);
         }
-        for (host, candidate) in &mut self.candidates {
-            if !candidate.is_inherited
+        for (host, state) in &mut self.hosts {
+            if let Some(candidate) = state.candidate_mut()
+                && !candidate.is_inherited
                 && !candidate.baseline.passed.is_empty()
                 && let Verdict::Failed(failure) =
                     candidate.judge(host, round.report(host)?, round.now, Occasion::Interim)
@@ -312,13 +325,11 @@ impl Trial {
         round: &Round,
         exempt: &BTreeSet<String>,
     ) -> Result<Ruling, NeedsReport> {
-        let hosts: Vec<_> =
-            self.candidates.keys().filter(|host| !exempt.contains(*host)).cloned().collect();
-        let (mut awaited, mut silence) = (None, None);
-        for (host, candidate) in self.candidates.iter_mut().filter(|(host, _)| hosts.contains(host))
-        {
+        let (mut passed, mut awaited, mut silence) = (Vec::new(), None, None);
+        for (host, state) in self.hosts.iter_mut().filter(|(host, _)| !exempt.contains(*host)) {
+            let Some(candidate) = state.candidate_mut() else { continue };
             match candidate.judge(host, round.report(host)?, round.now, Occasion::Final) {
-                Verdict::Passed => {}
+                Verdict::Passed => passed.push(host.clone()),
                 Verdict::Open(text) => awaited = Some(text),
                 Verdict::Failed(failure @ Failure::Silent(_)) => silence = Some(failure),
                 Verdict::Failed(failure) => return Ok(Ruling::Fail(failure)),
@@ -328,15 +339,17 @@ impl Trial {
         if let Some(ruling) = awaited.map(Ruling::Wait).or(silence.map(Ruling::Fail)) {
             return Ok(ruling);
         }
-        for host in hosts {
+        for host in passed {
             self.pass(round.report(&host)?, host.clone());
         }
         Ok(Ruling::Allow)
     }
 
     fn pass(&mut self, report: &Report, host: String) {
-        let Some(candidate) = self.candidates.remove(&host) else { return };
-        self.reverted.remove(&host);
+        let Some(state) = self.hosts.get_mut(&host) else { return };
+        let is_proof =
+            state.candidate().is_some_and(|it| !it.is_inherited && !it.baseline.is_empty());
+        (state.phase, state.reverted) = (Phase::Settled, None);
         match report.failed_write().filter(|_| self.is_edit()) {
             Some((check, cause)) => {
                 let first = || Unjudged {
@@ -346,7 +359,7 @@ impl Trial {
                 };
                 self.unjudged.get_or_insert_with(first).hosts.insert(host);
             }
-            None => self.is_proven |= !candidate.is_inherited && !candidate.baseline.is_empty(),
+            None => self.is_proven |= is_proof,
         }
     }
 }

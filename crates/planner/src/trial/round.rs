@@ -62,7 +62,7 @@ impl Round {
         let mut passed = BTreeSet::new();
         for other in self.answering.iter().filter(|other| *other != host) {
             let report = self.report(other)?;
-            passed.extend(report.passed().iter().filter_map(Check::comparable));
+            passed.extend(report.baseline().iter().filter_map(Check::comparable));
             if report.is_flawless() && !passed.is_empty() {
                 break;
             }

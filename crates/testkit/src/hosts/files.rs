@@ -12,6 +12,9 @@ impl State {
     /// Writes a file. Returns true if its content or mode changed.
     pub(super) fn put(&mut self, path: String, content: &[u8], mode: u32) -> bool {
         let entry = Entry { content: content.to_vec(), mode, is_directory: false };
+        if self.files.get(&path).is_none_or(|it| it.content != content) {
+            self.touch(&path);
+        }
         let before = self.files.insert(path, entry);
         before.is_none_or(|it| it.content != content || it.mode != mode)
     }

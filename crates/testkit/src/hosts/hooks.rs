@@ -8,6 +8,8 @@ use agent_api::run_request::Program;
 use tokio::io::DuplexStream;
 use tokio_util::sync::CancellationToken;
 
+use formats::service::environment_path;
+
 use super::state::{Entry, UNITS};
 use super::{Failure, FakeHost};
 
@@ -121,6 +123,28 @@ impl FakeHost {
         let _ = self.state().act(agent_api::service_request::Action::Enable, unit);
         // Without a unit file nothing happens.
         let _ = self.state().act(agent_api::service_request::Action::Start, unit);
+    }
+
+    /// Adds a flag to a unit or a variable to its environment file, and restarts the service, as an administrator might.
+    pub fn restart_with(&self, unit: &str, name: &str, value: &str) {
+        let is_flag = name.starts_with('-');
+        let path = if is_flag { Self::unit_path(unit) } else { environment_path(unit) };
+        let mut text = String::new();
+        for line in String::from_utf8_lossy(&self.file(&path).unwrap_or_default()).lines() {
+            let flag = line.starts_with("ExecStart=").then(|| format!(r#" "{name}={value}""#));
+            text.extend([line, &flag.unwrap_or_default(), "\n"]);
+        }
+        text.extend((!is_flag).then(|| format!("{name}=\"{value}\"\n")));
+        self.edit(&path, text.as_bytes());
+        self.crash(unit);
+        self.start(unit);
+    }
+
+    /// Lists the running services that have this text in an argument or in the value of a variable.
+    pub fn started_with(&self, text: &str) -> Vec<String> {
+        let state = self.state();
+        let found = state.units.iter().filter(|(_, it)| it.is_active && it.command.has(text));
+        found.map(|(name, _)| name.clone()).collect()
     }
 
     /// Ends a service, which from now on prints this line and exits at every automatic restart.

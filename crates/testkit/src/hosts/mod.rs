@@ -6,6 +6,7 @@
 mod backup;
 mod calls;
 mod change;
+mod command;
 mod facts;
 mod files;
 mod forward;

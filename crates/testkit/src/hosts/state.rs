@@ -14,6 +14,7 @@ use sha256::Sha256;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use super::command::Command;
 use super::{Around, Failure};
 
 /// The directory of unit files.
@@ -67,7 +68,14 @@ pub(super) struct State {
     pub(super) clock_ahead: Duration,
     pub(super) connection: CancellationToken,
     pub(super) around: Option<Weak<dyn Around>>,
+    /// The number of starts of all services. It serves as the clock for the times of files and processes.
+    pub(super) starts: i64,
+    /// The value of `starts` at the last change of each file.
+    pub(super) modified: BTreeMap<String, i64>,
 }
+
+/// The nanoseconds between two starts.
+const TICK: i64 = 1_000_000_000;
 
 /// A file or a directory.
 #[derive(Clone)]
@@ -84,6 +92,9 @@ pub(super) struct Unit {
     pub(super) is_enabled: bool,
     /// The unit file as it was when the service started.
     pub(super) read: Vec<u8>,
+    pub(super) command: Command,
+    /// The value of the host's `starts` before the service started.
+    started: i64,
     starts: u32,
     pub(super) reloads: u32,
     pub(super) is_frozen: bool,
@@ -92,15 +103,6 @@ pub(super) struct Unit {
 }
 
 impl Unit {
-    /// Returns the definition with which the process started. Only those of API servers are needed, and parsing a unit is slow in tests.
-    fn api_server(&self, name: &str) -> Option<formats::service::Definition> {
-        if !self.is_active || !name.starts_with("kube-apiserver-") {
-            return None;
-        }
-        let text = String::from_utf8_lossy(&self.read);
-        formats::service::parse(name.trim_end_matches(".service"), &text, "").ok()
-    }
-
     /// Returns the process id, or 0 if the service does not run.
     pub(super) fn process(&self) -> u32 {
         if self.is_active { 1000 + self.starts } else { 0 }
@@ -140,6 +142,8 @@ impl State {
             clock_ahead: Duration::ZERO,
             connection: CancellationToken::new(),
             around: None,
+            starts: 0,
+            modified: BTreeMap::new(),
         }
     }
 
@@ -177,7 +181,8 @@ impl State {
         };
         let record =
             |it: &Record| format!("{} {:?}", it.name, String::from_utf8_lossy(&it.content));
-        let files = self.files.iter().map(file);
+        // The record of a launch names a process, whose ID differs between two ways to the same state.
+        let files = self.files.iter().filter(|(path, _)| !path.ends_with(".launch.json")).map(file);
         files
             .chain(self.units.iter().filter_map(unit))
             .chain(self.records.values().map(record))
@@ -203,8 +208,12 @@ impl State {
     }
 
     pub(super) fn edit(&mut self, path: &str, content: &[u8]) {
-        let entry = Entry { content: content.to_vec(), mode: 0o644, is_directory: false };
-        self.files.insert(path.to_owned(), entry);
+        self.put(path.to_owned(), content, 0o644);
+    }
+
+    /// Notes that a file has changed now.
+    pub(super) fn touch(&mut self, path: &str) {
+        self.modified.insert(path.to_owned(), self.starts);
     }
 
     /// Checks, as the agent does, that this run holds the claimed lock.
@@ -231,6 +240,7 @@ impl State {
                 file.digest = Sha256::digest(&entry.content).to_vec().into();
             }
         }
+        file.modified = TICK * self.modified.get(&path).copied().unwrap_or_default();
         file.mode = self.files.get(&path).map_or(0, |it| it.mode);
         file
     }
@@ -281,8 +291,12 @@ impl State {
         let text = self.files.get(&format!("{UNITS}/{name}"));
         let unit = self.units.get(name).cloned().unwrap_or_default();
         let word = |is: bool, yes: &str, no: &str| if is { yes } else { no }.to_owned();
-        let server = unit.api_server(name);
-        let version = server.as_ref().and_then(|it| it.program.rsplit('/').nth(1));
+        let command = if unit.is_active { unit.command.clone() } else { Command::default() };
+        let has_version = name.starts_with("kube-apiserver-");
+        let program = command.words.first().filter(|_| has_version);
+        let version = program.and_then(|it| it.rsplit('/').nth(1));
+        let variables = command.environment.iter();
+        let digest = |value: &String| Sha256::digest(value).to_vec().into();
         let state = agent_api::Unit {
             name: name.to_owned(),
             load: word(text.is_some(), "loaded", "not-found"),
@@ -296,7 +310,11 @@ impl State {
             version: version.unwrap_or_default().to_owned(),
             age: if unit.is_active { 3600 } else { 0 },
             frozen: unit.is_active && unit.is_frozen,
-            arguments: server.as_ref().map(|it| it.arguments.clone()).unwrap_or_default(),
+            arguments: command.words.iter().skip(1).cloned().collect(),
+            environment: variables.map(|(name, value)| (name.clone(), digest(value))).collect(),
+            process_id: word(unit.is_active, &format!("{}/{}", self.machine, unit.process()), ""),
+            started: TICK * unit.started,
+            drop_ins: self.drop_ins(name),
             ..agent_api::Unit::default()
         };
         if unit.loop_output.is_none() {
@@ -315,6 +333,7 @@ impl State {
 
     pub(super) fn act(&mut self, action: Action, name: &str) -> Result<(), Status> {
         let text = self.files.get(&format!("{UNITS}/{name}")).map(|it| it.content.clone());
+        let command = self.command(name);
         let unit = self.units.entry(name.to_owned()).or_default();
         match action {
             Action::Start | Action::Restart | Action::Enable if text.is_none() => {
@@ -324,6 +343,8 @@ impl State {
             Action::Start | Action::Restart => {
                 (unit.is_active, unit.is_frozen, unit.loop_output) = (true, false, None);
                 unit.starts += 1;
+                (unit.command, unit.started) = (command, self.starts);
+                self.starts += 1;
                 unit.read = text.unwrap_or_default();
             }
             Action::Stop | Action::End => (unit.is_active, unit.loop_output) = (false, None),

@@ -19,6 +19,7 @@ impl<S: System> Operator<S> {
         self.check_data()?;
         self.check_secrets()?;
         self.check_credentials()?;
+        self.check_hand_edits(target)?;
         let plan = self.system.plan_is_empty(&self.config, target);
         plan.map_err(|why| format!("the plan is not empty: {why}"))?;
         if std::mem::take(&mut self.wants_snapshot) {

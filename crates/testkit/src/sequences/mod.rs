@@ -1,7 +1,7 @@
 //! Random sequences of rotations, restores and recoveries, performed as an operator would perform them.
 //!
-//! After each step the API answers, every Secret that should exist is readable, every retired credential is refused, and the
-//! plan is empty. A step may be refused first, but only before any change, and the advice in the message must work.
+//! After each step the API answers, every Secret that should exist is readable, every retired credential is refused, no
+//! process has an edit that was made by hand, and the plan is empty. A step may be refused first, but only before any change, and the advice in the message must work.
 //! An apply may postpone work, which the next apply must finish.
 //!
 //! The same sequences run on every [`System`]: on hosts in memory, and with real Terraform, etcd and Kubernetes. A system with
@@ -13,6 +13,7 @@ mod check;
 mod config;
 mod credentials;
 mod edits;
+mod hand_edits;
 mod hazards;
 mod loss;
 mod operator;
@@ -25,6 +26,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub use self::config::{Config, IDENTITY, Key, MACHINES, Machine, Resource, Versions};
 pub use self::credentials::Credential;
+use self::hand_edits::HandEdit;
 use self::operator::Operator;
 pub use self::step::{Interrupt, Kind};
 use self::step::{Layout, Step};
@@ -86,7 +88,12 @@ pub fn run<S: System>(
             layout.members = 3;
         }
         let draw = if has_hazards { Step::hazardous } else { Step::random };
-        let steps = std::iter::repeat_with(|| draw(&mut rng));
+        // The edits have a generator of their own, so that each seed keeps the operations with which it has found a fault.
+        let mut edits = Rng(rng.0.rotate_left(32));
+        let steps = std::iter::repeat_with(|| Step {
+            hand_edit: HandEdit::random(&mut edits),
+            ..draw(&mut rng)
+        });
         let attempt = Attempt::run(system, layout, steps, &mut counts);
         if attempt.failure.is_none() {
             eprintln!("seed {seed} passed");
@@ -150,7 +157,7 @@ impl Attempt {
         Self { layout, steps, log: operator.log, failure }
     }
 
-    /// Removes steps, interrupts and targets one at a time, as long as the sequence still fails.
+    /// Removes steps, edits by hand, interrupts and targets one at a time, as long as the sequence still fails.
     fn shorten<S: System>(mut self, mut retries: usize, new_system: impl Fn() -> S) -> Self {
         let mut tried = 0;
         while let Some(steps) = self.simpler_sequences().nth(tried).filter(|_| 0 < retries) {
@@ -170,7 +177,7 @@ impl Attempt {
         for (index, step) in self.steps.iter().enumerate() {
             let (before, after) = (&self.steps[..index], &self.steps[index + 1..]);
             all.push([before, after].concat());
-            all.extend(step.plain().map(|plain| [before, &[plain], after].concat()));
+            all.extend(step.simpler().map(|simpler| [before, &[simpler], after].concat()));
         }
         all.into_iter()
     }

@@ -108,7 +108,7 @@ impl<S: System> Operator<S> {
 
     /// Performs a step and checks the result. Returns false if the step does not apply to this cluster.
     pub(super) fn perform(&mut self, step: Step, counts: &mut Counts) -> Result<bool, String> {
-        let Step { operation, manner } = step;
+        let Step { operation, manner, hand_edit } = step;
         // The bundle in the state is current only after an apply has finished.
         if matches!(operation, Operation::LoseHosts { .. }) && self.applied == Applied::Unknown {
             self.settle()?;
@@ -117,12 +117,15 @@ impl<S: System> Operator<S> {
             self.history = vec![self.config.clone()];
         }
         let (before, refusals) = (self.config.clone(), self.refusals);
+        let is_edited = hand_edit.is_some_and(|it| self.edit_by_hand(it));
         self.log.push(format!("{operation:?}, {manner:?}"));
         let Some(mut kinds) = self.begin(operation)? else {
             self.log.pop();
             self.config = before;
-            return Ok(false);
+            // The edit is a step of its own then.
+            return if is_edited { self.apply_and_check().map(|()| true) } else { Ok(false) };
         };
+        kinds.extend(is_edited.then_some(Kind::HandEdit));
         let is_loss =
             matches!(operation, Operation::LoseHosts { .. } | Operation::LoseState { .. });
         self.before_edit = (!is_loss).then_some(before);

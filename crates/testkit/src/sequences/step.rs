@@ -1,5 +1,6 @@
 //! The steps of a sequence. A step is drawn without looking at the cluster, so any subset of a sequence can be run.
 
+use super::hand_edits::HandEdit;
 use super::{Key, Resource};
 use crate::Rng;
 
@@ -21,6 +22,8 @@ pub(super) struct Pick(usize);
 pub(super) struct Step {
     pub(super) operation: Operation,
     pub(super) manner: Manner,
+    /// An edit that comes before the operation.
+    pub(super) hand_edit: Option<HandEdit>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -121,6 +124,7 @@ pub enum Kind {
     Target,
     Interrupt,
     TakeBack,
+    HandEdit,
     ReplaceMachines,
     /// Machines were replaced although their loss needed a restore or a recovery.
     ReplaceMajority,
@@ -140,7 +144,7 @@ impl Kind {
     ];
 
     /// The kinds that a system without hazards performs.
-    pub const ORDINARY: [Self; 18] = [
+    pub const ORDINARY: [Self; 19] = [
         Self::Scale,
         Self::ReplaceHost,
         Self::Rotate(Key::EtcdCa),
@@ -159,6 +163,7 @@ impl Kind {
         Self::Target,
         Self::Interrupt,
         Self::TakeBack,
+        Self::HandEdit,
     ];
 }
 
@@ -174,6 +179,10 @@ impl Layout {
 }
 
 impl Pick {
+    pub(super) fn random(rng: &mut Rng) -> Self {
+        Self(rng.below(60))
+    }
+
     /// Returns one of the items, or None if there are none.
     pub(super) fn among<T>(self, items: impl IntoIterator<Item = T>) -> Option<T> {
         let items: Vec<_> = items.into_iter().collect();
@@ -186,7 +195,7 @@ impl Step {
     pub(super) fn random(rng: &mut Rng) -> Self {
         use {AfterInterrupt as After, Resource::ControlPlane, Resource::Etcd};
 
-        let pick = Pick(rng.below(60));
+        let pick = Pick::random(rng);
         let operation = match rng.below(27) {
             0..2 => Operation::Scale(one_of(rng, &[Etcd, ControlPlane]), pick),
             2..4 => Operation::ReplaceHost { host: pick, keeps_key: rng.one_in(2) },
@@ -211,12 +220,12 @@ impl Step {
             ),
             _ => Manner::Plain,
         };
-        Self { operation, manner }
+        Self { operation, manner, hand_edit: None }
     }
 
     /// Draws a step for a system with hazards.
     pub(super) fn hazardous(rng: &mut Rng) -> Self {
-        let pick = Pick(rng.below(60));
+        let pick = Pick::random(rng);
         let operation = match rng.below(16) {
             0..6 => Operation::ReplaceMachines {
                 hosts: one_of(rng, &Loss::ALL),
@@ -227,7 +236,7 @@ impl Step {
             },
             6..9 => {
                 let is_checked = rng.one_in(2);
-                let replaced = (!is_checked || rng.one_in(3)).then(|| Pick(rng.below(60)));
+                let replaced = (!is_checked || rng.one_in(3)).then(|| Pick::random(rng));
                 Operation::Corrupt { member: pick, is_checked, replaced }
             }
             9 => Operation::ClockJump,
@@ -250,12 +259,14 @@ impl Step {
             }
             _ => Manner::Plain,
         };
-        Self { operation, manner }
+        Self { operation, manner, hand_edit: None }
     }
 
-    /// Returns the step in the plain manner, or None if it has that already.
-    pub(super) fn plain(self) -> Option<Self> {
-        (!matches!(self.manner, Manner::Plain)).then_some(Self { manner: Manner::Plain, ..self })
+    /// Lists the step in the plain manner and the step without its edit by hand, if they differ from it.
+    pub(super) fn simpler(self) -> impl Iterator<Item = Self> {
+        let is_plain = matches!(self.manner, Manner::Plain);
+        let plain = (!is_plain).then_some(Self { manner: Manner::Plain, ..self });
+        plain.into_iter().chain(self.hand_edit.map(|_| Self { hand_edit: None, ..self }))
     }
 }
 

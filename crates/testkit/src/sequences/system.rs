@@ -86,6 +86,17 @@ pub trait System {
         false
     }
 
+    /// Adds a flag or a variable to a unit, and restarts its service. Returns false if the service does not run, or if the system
+    /// cannot do that.
+    fn restart_with(&mut self, _machine: Machine, _unit: &str, _name: &str, _value: &str) -> bool {
+        false
+    }
+
+    /// Lists the services of a machine that run with this text in an argument or a variable.
+    fn started_with(&self, _machine: Machine, _text: &str) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the hazards, if the system was created with them.
     fn hazards(&mut self) -> Option<&mut dyn Hazards> {
         None

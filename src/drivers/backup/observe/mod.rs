@@ -226,10 +226,14 @@ pub(super) async fn observe(
     let installation = layout.installation(run_config, agent).ok_or_else(|| {
         incomplete("the backup settings cannot be written as a systemd unit".to_owned())
     })?;
-    let edited: Vec<_> = installation.files().filter_map(edited).collect();
     let program = all.get(&layout.program()).filter(|it| it.kind() == file::Kind::Regular);
     let program = program.map(|it| it.digest[..].try_into().unwrap_or_default());
     let is_outdated = program.is_some_and(|it| it != agent);
+    let has_files = installation.files().all(is_same);
+    // The unit comes with the agent, so one finding covers both.
+    let is_explained =
+        |file: &&File| program != Some(agent) && file.path == installation.unit_file.path;
+    let edited = installation.files().filter(|it| !is_explained(it)).filter_map(edited).collect();
     let keys = Keys::of(run_config, all.get(&run_config.keys_path()).copied());
     // The planner replaces an outdated agent in a step of its own, so the service is judged by the installed one.
     let state = installation.clone().with_agent(program.unwrap_or_default()).check(&facts);
@@ -243,7 +247,7 @@ pub(super) async fn observe(
             machine: MachineId(facts.machine_id.clone()),
             owner: run_config.own.owner(&recorded),
             foreign: foreign.filter(|_| recorded == Recorded::Absent),
-            is_written: edited.is_empty() && keys.are_current && program.is_some(),
+            is_written: has_files && keys.are_current && program.is_some(),
             agent: if is_outdated { Agent::Outdated } else { Agent::Current },
             runs: state.runs && !state.needs_restart,
             has_member: facts.units.iter().any(|it| it.name == member && it.active == "active"),

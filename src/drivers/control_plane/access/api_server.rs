@@ -3,14 +3,17 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use clients::kubernetes::Credentials;
+use clients::kubernetes::{Api, Credentials};
 use formats::service::{self, Definition};
 use futures_util::future::join_all;
 use host::messages::service_request::Action;
 use host::messages::{FactsRequest, Unit};
 use host::{Host, HostError, Locked};
-use planner::control_plane::{CaKind, Component, EtcdEndpoint, Refusal, Route, etcd_servers};
+use planner::control_plane::{
+    CaKind, Component, EtcdEndpoint, Refusal, Route, StartSettings, etcd_servers,
+};
 use planner::name::ClusterName;
+use planner::trial::Outcome;
 
 use super::PROVIDER;
 use crate::drivers::batch::all_ok;
@@ -27,10 +30,11 @@ use crate::drivers::control_plane::perform::etcd_proxy;
 use crate::drivers::control_plane::perform::handover::move_leaders;
 use crate::drivers::control_plane::perform::restart::MARGIN;
 use crate::drivers::journal::Journal as _;
-use crate::drivers::record_name;
 use crate::drivers::records::{ControlPlaneRecord, RecordType as _, read_record};
 use crate::drivers::services::UNITS;
 use crate::drivers::signing::ClientKey;
+use crate::drivers::trial::ask_api;
+use crate::drivers::{launches, record_name};
 use crate::engine::record::{Claim, Record};
 
 /// The lifetime of the client certificate for the probes. Longer than a restart takes.
@@ -58,12 +62,9 @@ pub(crate) async fn observe_api_server(
     name: &str,
     cluster: &str,
 ) -> Result<Option<ApiServer>, HostError> {
-    let record_name = record_name(&claim(name));
-    let (record, found) =
-        tokio::try_join!(read_record(host, &record_name), Deployed::read(host, name))?;
-    let uses_cluster =
-        |record: &Record| ControlPlaneRecord::of(record).is_some_and(|it| it.etcd.has_id(cluster));
-    let (Some(record), Some(found)) = (record.filter(uses_cluster), found) else { return Ok(None) };
+    let Some((record, found)) = Deployed::of_cluster(host, name, cluster).await? else {
+        return Ok(None);
+    };
     let serves = match Server::started_with(found.running()) {
         Some(server) => is_ready(host, server, &credentials(host, &found.name).await?).await,
         None => false,
@@ -74,6 +75,33 @@ pub(crate) async fn observe_api_server(
     let in_unit = members(found.in_unit()).or_else(|| proxy.clone()).unwrap_or_default();
     let running = members(found.running());
     Ok(Some(ApiServer { serves, is_known: record.complete, running, in_unit, proxy }))
+}
+
+/// Has the API server of the control plane `name` make a write that needs etcd. Returns `None` if the host runs no API server that uses
+/// the etcd cluster with the id `cluster`.
+pub(crate) async fn try_api_server(
+    host: &Host,
+    name: &str,
+    cluster: &str,
+) -> Result<Option<Outcome>, HostError> {
+    let Some((_, found)) = Deployed::of_cluster(host, name, cluster).await? else {
+        return Ok(None);
+    };
+    let Some(server) = Server::started_with(found.running()) else { return Ok(None) };
+    let credentials = credentials(host, &found.name).await?;
+    let write = |stream| async {
+        let api = Api::open(stream, server.identity, &credentials).await?;
+        match api.try_write().await {
+            // A throttled request has not reached etcd.
+            Err(error) if error.status() != Some(429) => Err(error),
+            _ => Ok(Outcome::Passed),
+        }
+    };
+    // An API server needs some time to reconnect after a restart of its member.
+    Ok(Some(match ask_api(host, server.at, write).await {
+        Outcome::Error(cause) => Outcome::Slow(cause),
+        outcome => outcome,
+    }))
 }
 
 /// Restarts the API server of the control plane `name` gracefully with the unit on disk, and waits until it is ready.
@@ -102,13 +130,6 @@ pub(crate) async fn restart_api_server(host: &Locked, name: &str) -> Result<(), 
             reason,
         });
     }
-    // The journal does not say which settings an unfinished apply has left on disk, so the next apply has to restart the process.
-    edit_journal(host, name, |it| {
-        if it.previous.is_some() {
-            it.start(Component::ApiServer, None);
-        }
-    })
-    .await?;
     if found.unit.stale {
         host.service(Action::ReadUnits, "").await?;
     }
@@ -124,8 +145,8 @@ pub(crate) async fn restart_api_server(host: &Locked, name: &str) -> Result<(), 
 
 /// Starts a node of the control plane `name` once etcd serves the restored data of `generation`.
 ///
-/// If the API server is stopped, the other two components are restarted too, and the journal records that no process has a cache of
-/// the previous data. Otherwise the journal is left as it is, so that the control plane's next apply restarts all three.
+/// If the API server is stopped, the other two components are restarted too, and their records say that no process has a cache of
+/// the previous data. Otherwise the records are left as they are, so that the control plane's next apply restarts all three.
 pub(crate) async fn start_after_restore(
     host: &Locked,
     name: &str,
@@ -143,12 +164,10 @@ pub(crate) async fn start_after_restore(
         // Without an API server, a graceful stop could not release a lease either.
         let ended = join_all(controllers.iter().map(|it| host.service(Action::End, &it.1.name)));
         all_ok(ended.await)?;
-        edit_journal(host, name, |journal| {
-            for (component, _) in &loaded {
-                journal.start_after_restore(*component, generation);
-            }
-        })
-        .await?;
+        for (_, unit) in &loaded {
+            let follow = |settings: &mut StartSettings| settings.etcd_generation = generation;
+            launches::amend(host, &unit.name, follow).await?;
+        }
         for (_, unit) in controllers {
             host.service(Action::Start, &unit.name).await?;
         }
@@ -194,6 +213,21 @@ struct Deployed {
 }
 
 impl Deployed {
+    /// Reads the service and the record of its control plane, if that uses the etcd cluster with the id `cluster`.
+    async fn of_cluster(
+        host: &Host,
+        name: &str,
+        cluster: &str,
+    ) -> Result<Option<(Record, Self)>, HostError> {
+        let record_name = record_name(&claim(name));
+        let (record, found) =
+            tokio::try_join!(read_record(host, &record_name), Self::read(host, name))?;
+        let uses_cluster = |record: &Record| {
+            ControlPlaneRecord::of(record).is_some_and(|it| it.etcd.has_id(cluster))
+        };
+        Ok(record.filter(uses_cluster).zip(found))
+    }
+
     async fn read(host: &Host, name: &str) -> Result<Option<Self>, HostError> {
         let Ok(parsed) = name.parse() else { return Ok(None) };
         let unit = api_server_unit(name);

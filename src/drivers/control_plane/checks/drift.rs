@@ -5,16 +5,10 @@ use planner::health::{About, Finding};
 use planner::host::Owner;
 
 use crate::drivers::ca_rotation::unfinished;
+use crate::drivers::control_plane::observe::host_facts::FileDifference;
 use crate::drivers::control_plane::{HostLayout, HostObservation, RunConfig};
 
 impl HostObservation {
-    /// Returns true if the component's files on disk come from an unfinished apply and not from a manual edit.
-    fn was_written_by_apply(&self, component: Component) -> bool {
-        let on_disk = self.on_disk.get(&component);
-        let is_what_runs = on_disk.is_some() && on_disk == self.host_state.started(component);
-        is_what_runs || on_disk.is_some() && self.host_state.previous().is_some()
-    }
-
     /// Returns the findings of this host, except those for certificates.
     pub(crate) fn drift(&self, layout: &HostLayout, run_config: &RunConfig) -> Vec<Finding> {
         let name = &layout.name;
@@ -25,7 +19,8 @@ impl HostObservation {
             self.unmanaged().map(|it| Finding::on(name, it)).into_iter().collect();
         for component in Component::ALL.iter().copied() {
             let (part, unit) = (self.facts.part(component), layout.unit(component));
-            let wanted = run_config.desired.version;
+            let (wanted, difference) =
+                (run_config.desired.version, self.differences.get(&component));
             if let Some((runs, called)) = self.mislabeled.get(&component) {
                 found.push(Finding::on(
                     name,
@@ -37,12 +32,14 @@ impl HostObservation {
                     name,
                     format!("{unit} has version {newer} instead of {wanted}"),
                 ));
-            } else if self.edited.contains(&component) && self.was_written_by_apply(component) {
+            } else if let Some(deviation) = self.launched[&component].deviation() {
+                found.push(Finding::on(name, deviation.finding(&unit)));
+            } else if difference == Some(&FileDifference::UnfinishedApply) {
                 found.push(Finding::on(
                     name,
                     format!("{unit} has settings from an unfinished apply"),
                 ));
-            } else if self.edited.contains(&component) {
+            } else if difference == Some(&FileDifference::Edit) {
                 found.push(Finding::on(name, format!("{unit} or a file that it reads was edited")));
             } else if part.running.is_some_and(|it| !it.is_current) {
                 found.push(Finding::on(name, format!("{unit} runs with outdated settings")));
@@ -56,7 +53,7 @@ impl HostObservation {
             } else if component == Component::ApiServer && self.proxy.is_unit_due {
                 found
                     .push(Finding::on(name, format!("{unit} is not set up to use the etcd proxy")));
-            } else if self.legacy.contains(&component) {
+            } else if difference.is_some() {
                 found.push(Finding::on(
                     name,
                     format!("{unit} was written by an earlier provider version"),

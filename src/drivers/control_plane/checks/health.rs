@@ -1,66 +1,29 @@
 //! The health check of a control plane.
+#![expect(clippy::disallowed_methods, reason = "limits the wait for a leader")]
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use clients::kubernetes::{Api, Binding, Credentials};
-use host::messages::{FactsRequest, file};
-use host::{Host, HostError};
-use planner::control_plane::{CaKind, ClusterWork, Component, Layout, Route};
-use planner::health::Evidence;
-use planner::health::{Advisory, Expiring, Expiry, Fault, Health, Problem};
-use planner::host::{Metrics, Placement};
-use planner::name::ClusterName;
-use planner::undecryptable::UndecryptableSecret;
-use tokio::time::{Instant, timeout, timeout_at};
+use planner::control_plane::Component;
+use planner::health::{Advisory, Expiring, Fault, Health, Problem};
+use planner::host::Placement;
+use planner::name::{ClusterName, Name};
+use tokio::time::{Instant, timeout_at};
 
-use crate::drivers::ca_rotation::read_text;
-use crate::drivers::control_plane::access::api_server::read_journal;
-use crate::drivers::control_plane::access::{ADMINISTRATORS, Access, credentials};
-use crate::drivers::control_plane::layout::{ETCD_CREDENTIALS, ca, dir};
-use crate::drivers::control_plane::observe::cluster::undecryptable_secret;
-use crate::drivers::control_plane::observe::running::flag;
-use crate::drivers::control_plane::perform::etcd_proxy::{self, proxy_unit};
+use super::leaders::{Evidence, lasting_leader};
+use super::node_health::{Node, NodeCheck};
+use super::status::{NodeReport, Report};
+use crate::drivers::control_plane::access::{Access, credentials};
+use crate::drivers::control_plane::perform::etcd_proxy::proxy_unit;
 use crate::drivers::health::{
-    Checked, HostChecks, Links, Services, check_hosts, expiries, is_full, locate,
-    without_credentials,
+    HostChecks, Services, check_hosts, expiries, locate, trouble, without_credentials,
 };
-use crate::drivers::records::ControlPlaneRecord;
 use crate::drivers::renewal;
-use crate::drivers::services::UNITS;
 use crate::engine::{Fleet, FleetKey};
 
-/// The results of one host.
-struct Node {
-    problems: Vec<Problem>,
-    advice: Option<Problem>,
-    audit_loss: Option<Advisory>,
-    expiries: Vec<Expiry>,
-    etcd: Links,
-    /// True if the API server is ready.
-    serves: bool,
-    has_recipients: bool,
-    has_service_endpoints: bool,
-    /// The work that the last apply has postponed, each with its cause.
-    postponed: BTreeMap<ClusterWork, String>,
-}
-
-/// The answer of a ready API server to an administrator.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Administrators {
-    Admitted,
-    LockedOut,
-}
-
-impl Administrators {
-    /// Reads the administrators' binding. Only a clear refusal counts, because the readiness of the server is known already.
-    async fn ask(api: &Api) -> Self {
-        let Ok(binding) = Binding::administrators(ADMINISTRATORS) else { return Self::Admitted };
-        let answer = timeout(Duration::from_secs(1), api.has(&binding)).await;
-        if matches!(answer, Ok(Ok(false))) { Self::LockedOut } else { Self::Admitted }
-    }
-}
+/// The time limit for the check of a leader. A busy API server may throttle its requests for longer.
+const LEADER_LIMIT: Duration = Duration::from_secs(22);
 
 /// Returns the units of the API server, the controller manager, the scheduler, the renewal of certificates and the etcd proxy.
 pub(crate) fn units(name: &ClusterName) -> [String; 5] {
@@ -70,12 +33,12 @@ pub(crate) fn units(name: &ClusterName) -> [String; 5] {
     [server, manager, scheduler, renewal::unit(&format!("kubernetes-{name}")), proxy_unit(name)]
 }
 
-/// Checks the components of each node, their connections to etcd and to their API server, and the certificates that no service
-/// renews.
-pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health {
+/// Checks the components of each node, their connections to etcd and to their API server, the leaders, and the certificates that no
+/// service renews.
+pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> (Health, Report) {
     let credentials = timeout_at(by, credentials(fleet, access)).await.ok().flatten();
     let credentials = credentials.as_ref();
-    let HostChecks { results: nodes, mut health, .. } =
+    let HostChecks { results: nodes, mut health, answered, .. } =
         check_hosts(fleet, access.name.as_str(), by, async |key, host, applied| {
             let Some(server) = access.nodes.get(key.as_str()).copied() else { return Ok(None) };
             let placement = Placement {
@@ -113,6 +76,12 @@ pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health
         let own = access.nodes.get(key.as_str()).map(SocketAddr::ip);
         health.topology.reached.extend(node.etcd.answering().filter(|it| Some(*it) != own));
     }
+    let all: Vec<_> = nodes().collect();
+    let ((controller_manager, of_managers), (leading_scheduler, of_schedulers)) = tokio::join!(
+        check_leader(&all, (Component::ControllerManager, &manager), by),
+        check_leader(&all, (Component::Scheduler, &scheduler), by)
+    );
+    health.problems.extend(of_managers.into_iter().chain(of_schedulers));
     let serving = [&manager, &scheduler].map(|it| health.serving(&[&server, it]));
     let mut reliable = serving.into_iter().min().unwrap_or_default();
 
@@ -128,208 +97,53 @@ pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health
         reliable = reliable.saturating_sub(is_weaker.into());
     }
     health.tolerated_failures = reliable.saturating_sub(1);
-    if credentials.is_some() { health } else { without_credentials(health) }
+    let health = if credentials.is_some() { health } else { without_credentials(health) };
+    let node_report = |key: &FleetKey| {
+        let node = nodes().find(|(name, _)| name.as_str() == key.as_str()).map(|it| it.1);
+        let is_ready = node.is_some_and(|it| it.serves && it.api.is_some());
+        let report = NodeReport {
+            is_reachable: answered.contains(key.as_str()),
+            is_ready,
+            version: node.and_then(|it| it.version.clone()),
+            expires: node.and_then(|it| it.expires),
+            trouble: trouble(&health, key.as_str(), &server).filter(|_| !is_ready),
+        };
+        (key.clone(), report)
+    };
+    let nodes = access.nodes.keys().map(node_report).collect();
+    (health, Report { nodes, controller_manager, scheduler: leading_scheduler })
 }
 
-struct NodeCheck<'a> {
-    key: &'a str,
-    host: &'a Host,
-    name: &'a ClusterName,
-    applied: ControlPlaneRecord,
-    placement: Placement,
-    /// The addresses of the hosts that do not answer the provider.
-    silent: BTreeSet<IpAddr>,
-}
-
-impl NodeCheck<'_> {
-    async fn run(
-        &self,
-        address: SocketAddr,
-        credentials: Option<&Credentials>,
-    ) -> Result<Node, HostError> {
-        let units = units(self.name);
-        let request = FactsRequest { units: units.to_vec(), ..FactsRequest::default() };
-        let services = Services::read(self.key, self.host, request).await?;
-        let process = services.facts.units.iter().find(|it| it.name == units[0]);
-        let arguments = process.map(|it| it.arguments.as_slice()).unwrap_or_default();
-        let route = Route::of(arguments);
-        let members = self.applied.etcd_members();
-        let files = ETCD_CREDENTIALS.map(|it| format!("{}/pki/{it}", dir(self.name)));
-        let controller = |it| async move { self.probe_controller(it).await };
-        let (server, manager, scheduler, renewal, proxy, etcd, expiries, journal, undecryptable) = tokio::join!(
-            services.check(&units[0], async || self.probe_server(address, credentials).await),
-            services.check(&units[1], || controller(Component::ControllerManager)),
-            services.check(&units[2], || controller(Component::Scheduler)),
-            services.check_if_installed(&units[3]),
-            self.check_proxy(&services, &units[4], route),
-            Links::dial_with_silent(self.host, &members, files, &self.silent),
-            self.expiries(),
-            read_journal(self.host, self.name.as_str()),
-            self.find_undecryptable(address, credentials)
-        );
-
-        let (Checked { answer, mut problems }, renewal) = (server?, renewal?);
-        let problem = |unit: &str, fault| Problem::new(self.key, unit, fault);
-        let proxy = proxy?;
-        if proxy.iter().any(|it| it.fault.is_outage())
-            && self.route_in_unit(&units[0]).await? == Route::Proxy
-        {
-            problems.retain(|it| !may_be_consequence(it));
-        }
-        // Without etcd, an API server is not ready, and one that starts exits after 20 s. A restart would not help.
-        if let Some(isolation) = etcd.isolation() {
-            for it in problems.iter_mut().filter(|it| may_be_consequence(it)) {
-                it.fault = isolation.clone();
-            }
-            problems.extend(renewal.answer.map(|()| problem(&units[3], isolation)));
-        }
-        if let Some(secret) = undecryptable {
-            problems.retain(|it| !matches!(it.fault, Fault::NotReady(_)));
-            let is_ready = answer.is_some();
-            problems.push(problem(&units[0], Fault::Undecryptable { secret, is_ready }));
-        }
-        if answer == Some(Administrators::LockedOut) {
-            problems.push(problem(&units[0], Fault::LockedOut));
-        }
-        let age = Fault::of_api_server_age(services.state(&units[0]).age);
-        problems.extend(age.map(|it| problem(&units[0], it)));
-        let controllers = manager?.problems.into_iter().chain(scheduler?.problems);
-        problems.extend(controllers.filter(|it| answer.is_some() || !may_be_consequence(it)));
-        problems.extend(renewal.problems.into_iter().chain(proxy));
-        let mut advice = None;
-        if answer.is_some() && route == Route::Direct {
-            let is_in_unit = self.route_in_unit(&units[0]).await? == Route::Proxy;
-            advice = Some(problem(&units[0], Fault::LacksProxy { is_in_unit }));
-        }
-        let has_recipients = !self.applied.recovery_recipients.is_empty();
-        Ok(Node {
-            problems,
-            advice,
-            audit_loss: if answer.is_some() { self.audit_loss(arguments).await? } else { None },
-            expiries: expiries?,
-            etcd,
-            serves: answer.is_some(),
-            has_recipients,
-            has_service_endpoints: self.applied.has_service_endpoints(),
-            postponed: journal?.unwrap_or_default().postponed,
-        })
+/// Returns the leader of a controller. If it has none, adds that problem on each host whose controller has no other outage.
+///
+/// A lease that cannot be read proves nothing, and neither does one while no API server accepts writes. Those have their own problems.
+async fn check_leader(
+    nodes: &[(&Name, &Node)],
+    (component, unit): (Component, &str),
+    by: Instant,
+) -> (Option<String>, Vec<Problem>) {
+    let serving = nodes.iter().filter(|(_, it)| it.serves).find_map(|(_, it)| it.api.as_ref());
+    let Some(api) = serving else { return (None, Vec::new()) };
+    // A leader that exits still holds its lease for a while.
+    let has_exited = nodes.iter().any(|(_, it)| it.exited.contains(&component));
+    let evidence = if has_exited { Evidence::Work } else { Evidence::Lease };
+    let managers: Vec<_> = nodes.iter().map(|(_, it)| it.manager.clone()).collect();
+    let by = by.min(Instant::now() + LEADER_LIMIT);
+    match timeout_at(by, lasting_leader(api, component, evidence, &managers)).await {
+        Ok(Ok(None)) => {}
+        Ok(Ok(leader)) => return (leader, Vec::new()),
+        Ok(Err(_)) | Err(_) => return (None, Vec::new()),
     }
-
-    /// Returns advice if the ready API server with these arguments cannot write its audit log.
-    async fn audit_loss(&self, arguments: &[String]) -> Result<Option<Advisory>, HostError> {
-        let (Some(_), Ok(layout)) =
-            (flag(arguments, "--audit-log-path="), Layout::new(self.name, ""))
-        else {
-            return Ok(None);
-        };
-        let request = FactsRequest {
-            disks: vec![layout.log().to_string().into()],
-            files: vec![format!("{}/audit.log", layout.log()).into()],
-            digest_limit: 1,
-            ..FactsRequest::default()
-        };
-        let (facts, host) = (self.host.facts(request).await?, self.key.to_owned());
-        if facts.disks.iter().any(|disk| disk.is_read_only || is_full(disk)) {
-            return Ok(Some(Advisory::UnwritableAuditLog(host)));
+    let mut problems = Vec::new();
+    for (key, node) in nodes.iter().filter(|(_, it)| it.serves) {
+        if node.problems.iter().any(|it| it.service == unit && it.fault.is_outage()) {
+            continue;
         }
-        let is_deleted = facts.files.iter().any(|it| it.kind() == file::Kind::Absent);
-        Ok(is_deleted.then_some(Advisory::DeletedAuditLog(host)))
-    }
-
-    /// Checks the etcd proxy, if the host has one or the API server needs it.
-    async fn check_proxy(
-        &self,
-        services: &Services<'_>,
-        unit: &str,
-        route: Route,
-    ) -> Result<Vec<Problem>, HostError> {
-        if route == Route::Direct && !services.is_installed(unit) {
-            return Ok(Vec::new());
+        let mut problem = Problem::new(key.as_str(), unit, Fault::NoLeader);
+        if node.exited.contains(&component) {
+            problem = problem.explained_by(&Services::log(&node.manager.0, unit).await);
         }
-        let probe = async || {
-            etcd_proxy::status(self.host, self.name).await.ok().flatten().ok_or(Fault::NoAnswer)
-        };
-        Ok(services.check(unit, probe).await?.problems)
+        problems.push(problem);
     }
-
-    async fn route_in_unit(&self, unit: &str) -> Result<Route, HostError> {
-        Ok(Route::in_unit(&read_text(self.host, UNITS, unit).await?))
-    }
-
-    async fn probe_server(
-        &self,
-        address: SocketAddr,
-        credentials: Option<&Credentials>,
-    ) -> Result<Administrators, Fault> {
-        let Some(credentials) = credentials else { return Ok(Administrators::Admitted) };
-        let failed = async {
-            let stream = self.host.forward(&address.to_string()).await.ok()?;
-            let api = Api::open(stream, address.ip(), credentials).await.ok()?;
-            Some((api.failed_checks("/readyz").await.ok()?, api))
-        };
-        let (failed, api) = failed.await.ok_or(Fault::NoAnswer)?;
-        match failed {
-            None => Ok(Administrators::ask(&api).await),
-            Some(checks) if checks.iter().any(|it| it == "etcd") => Err(Fault::CutOff {
-                from: "an etcd member that has a quorum".to_owned(),
-                detail: "the `etcd` check of /readyz fails".to_owned(),
-                evidence: Evidence::Unexplained,
-            }),
-            Some(checks) => Err(Fault::NotReady(checks)),
-        }
-    }
-
-    async fn find_undecryptable(
-        &self,
-        address: SocketAddr,
-        credentials: Option<&Credentials>,
-    ) -> Option<UndecryptableSecret> {
-        let stream = self.host.forward(&address.to_string()).await.ok()?;
-        undecryptable_secret(&Api::open(stream, address.ip(), credentials?).await.ok()?).await
-    }
-
-    async fn probe_controller(&self, component: Component) -> Result<(), Fault> {
-        let ControlPlaneRecord { metrics, controller_manager, scheduler, .. } = &self.applied;
-        let own = if component == Component::Scheduler { scheduler } else { controller_manager };
-        let ip = Metrics::named(metrics.as_ref()).address(self.placement);
-        let address = SocketAddr::new(
-            ip,
-            clients::kubernetes::controller_port(component.program(), &own.extra_args),
-        );
-        // Kubernetes closes the connection of an anonymous client after one request.
-        let open = async || {
-            let stream = self.host.forward(&address.to_string()).await.ok()?;
-            Api::open_anonymous(stream, ip).await.ok()
-        };
-        let api = open().await.ok_or(Fault::NoAnswer)?;
-        if let Some(checks) = api.failed_checks("/healthz").await.map_err(|_| Fault::NoAnswer)? {
-            return Err(Fault::NotReady(checks));
-        }
-        if open().await.ok_or(Fault::NoAnswer)?.reaches_api_server().await {
-            return Ok(());
-        }
-        Err(Fault::CutOff {
-            from: "the API server of its node".to_owned(),
-            // A blocked connection and a webhook that refuses the review look the same from here.
-            detail: "it gets no request authorised there".to_owned(),
-            evidence: Evidence::Unexplained,
-        })
-    }
-
-    async fn expiries(&self) -> Result<Vec<Expiry>, HostError> {
-        let path = format!("{}/ca.crt", ca(self.name, CaKind::FrontProxy));
-        let front_proxy = expiries(Expiring::FrontProxyCa, self.host.read(&path, 0).await?.content);
-        let serving = self.applied.serving_certificates.iter().enumerate();
-        let serving =
-            serving.flat_map(|(index, it)| expiries(Expiring::Serving(index), &it.certificate));
-        Ok(front_proxy.into_iter().chain(serving).collect())
-    }
-}
-
-/// Returns true if the loss of a dependency can cause this problem.
-fn may_be_consequence(problem: &Problem) -> bool {
-    matches!(
-        problem.fault,
-        Fault::RestartLoop | Fault::NoAnswer | Fault::NotReady(_) | Fault::CutOff { .. }
-    )
+    (None, problems)
 }

@@ -5,10 +5,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use host::{File, HostError};
-use planner::control_plane::{
-    Component, Jwt, Keyring, issuer_section, released_audit_policy, without_component_rule,
-};
+use host::HostError;
+use planner::control_plane::{Component, Jwt, Keyring, issuer_section};
 use tokio::time::timeout;
 
 use crate::drivers::control_plane::ControlPlane;
@@ -71,16 +69,7 @@ impl HostReply<'_> {
         Ok(wanted.files.iter().all(|it| {
             let found = self.content(&it.path).unwrap_or_default();
             issuer_section(&it.path, found) == issuer_section(&it.path, &it.content)
-                || self.has_earlier_edition(it)
         }))
-    }
-
-    /// Returns true if the host has this file as an earlier provider version wrote it. Such a file is corrected without a restart.
-    pub(crate) fn has_earlier_edition(&self, wanted: &File) -> bool {
-        let File { path, content, .. } = wanted;
-        let authentication = without_component_rule(path, content);
-        let earlier = authentication.as_deref().or(released_audit_policy(path, content));
-        earlier.is_some() && self.content(path) == earlier
     }
 }
 

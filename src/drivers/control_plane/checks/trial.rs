@@ -1,5 +1,6 @@
 //! The checks of a node whose components were changed.
 
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -11,19 +12,15 @@ use planner::trial::{Check, Outcome, Outcomes, Report};
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::drivers::control_plane::observe::cluster::try_exempt_write;
+use super::leaders::{Evidence, lasting_leader};
 use crate::drivers::control_plane::observe::readiness::Server;
 use crate::drivers::control_plane::{CONTROLLERS, ControlPlane};
 use crate::drivers::trial::{Tried, ask_api, on_host};
 use crate::engine::record::Claim;
-use crate::engine::{Fleet, FleetKey, poll};
+use crate::engine::{Fleet, FleetKey};
 
 /// The time in which the cluster's webhooks must have admitted a write.
 const ADMISSION_LIMIT: Duration = Duration::from_secs(5);
-
-/// The time for which a leader must have kept its lease, which it renews every 2 s. A controller manager uses most of its flags only
-/// once it leads, and exits at once if they are wrong.
-const TENURE: Duration = Duration::from_secs(2);
 
 impl Tried for ControlPlane<'_> {
     fn changes_service(_: &Observed, step: &Step, _: &FleetKey) -> bool {
@@ -45,12 +42,12 @@ impl Tried for ControlPlane<'_> {
         );
         let ca = &observation.ca().unwrap_or_default();
         let open = |stream| Api::open(stream, server.identity, credentials);
+        let managers = &self.managers().await;
         let check = async |host: Host| {
-            let write = |stream| async {
-                try_exempt_write(&open(stream).await?).await.map(|()| Outcome::Passed)
-            };
+            let write =
+                |stream| async { open(stream).await?.try_write().await.map(|()| Outcome::Passed) };
             let admit = |stream| async { try_admission(&open(stream).await?).await };
-            let lead = |stream| async { await_leaders(&open(stream).await?).await };
+            let lead = |stream| async { await_leaders(&open(stream).await?, managers).await };
             let (write, admission, leaders) = tokio::join!(
                 ask_api(&host, server.at, write),
                 self.compare_admission(ask_api(&host, server.at, admit)),
@@ -101,6 +98,19 @@ impl Tried for ControlPlane<'_> {
 }
 
 impl ControlPlane<'_> {
+    /// Returns the host and the address of each controller manager whose host has answered.
+    async fn managers(&self) -> Vec<(Host, SocketAddr)> {
+        let keys = self.observations.keys().cloned().collect();
+        let found = self.fleet.observe_some(&keys, async |key, host| {
+            let (layout, desired) = (&self.layouts[&key], &self.run_config.desired);
+            Ok((
+                host,
+                self.observations[&key].socket(layout, desired, Component::ControllerManager),
+            ))
+        });
+        found.await.into_values().flatten().collect()
+    }
+
     /// Returns the result of [`try_admission`] on one API server. Returns `None` if no API server admits the write, because the cause is
     /// then a webhook or a policy. The run does not try that write again, since a webhook that hangs would delay every check.
     async fn compare_admission(&self, own: impl Future<Output = Outcome>) -> Option<Outcome> {
@@ -131,14 +141,10 @@ async fn try_admission(api: &Api) -> Result<Outcome, CallError> {
     }
 }
 
-/// Checks the leases, and waits for the first renewal of one that has just changed hands.
-async fn await_leaders(api: &Api) -> Result<Outcome, CallError> {
+/// Checks that both leases have a holder that works.
+async fn await_leaders(api: &Api, managers: &[(Host, SocketAddr)]) -> Result<Outcome, CallError> {
     for component in CONTROLLERS {
-        let is_new = |found: &Result<Option<Duration>, CallError>| matches!(found, Ok(Some(tenure)) if *tenure < TENURE);
-        let tenure =
-            poll(2 * TENURE, TENURE / 10, || api.tenure(component.program()), |it| !is_new(it))
-                .await?;
-        if tenure < Some(TENURE) {
+        if lasting_leader(api, component, Evidence::Work, managers).await?.is_none() {
             let cause =
                 format!("no {} keeps its lease; their logs have the cause", component.program());
             return Ok(Outcome::Slow(cause));

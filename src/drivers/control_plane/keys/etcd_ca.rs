@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 
 use host::{Host, HostError};
-use planner::control_plane::Component;
 use planner::pki::Certificate;
 use planner::pki::rotation::issuers;
 
 use crate::drivers::ca_rotation::read_text;
 use crate::drivers::control_plane::layout::{ETCD_CREDENTIALS, dir};
 use crate::drivers::control_plane::{ControlPlane, KIND};
-use crate::drivers::record_name;
 use crate::drivers::records::{ControlPlaneRecord, RecordType as _, read_record};
+use crate::drivers::{launches, record_name};
 use crate::engine::record::Claim;
 use crate::engine::{FleetKey, most_severe};
 
@@ -37,8 +36,8 @@ pub(crate) async fn depends_on_other_ca(
 }
 
 impl ControlPlane<'_> {
-    /// Forces a restart of all components on the nodes that trust none of the current etcd CAs, by clearing the record of their start
-    /// settings. Such a node has missed a rotation, or etcd was recreated from a snapshot and the node's caches are stale.
+    /// Forces a restart of all components on the nodes that trust none of the current etcd CAs. Such a node has missed a
+    /// rotation, or etcd was recreated from a snapshot and the node's caches are stale.
     pub(crate) async fn require_restart_for_other_ca(
         &mut self,
         keys: &BTreeSet<FleetKey>,
@@ -54,11 +53,16 @@ impl ControlPlane<'_> {
             !found.is_empty() && !found.iter().any(|it| wanted.contains(it))
         });
         let keys = trusted.into_keys().collect();
-        self.update_journal(&keys, |_, state| {
-            for component in Component::ALL {
-                state.start(*component, None);
+        let (layouts, observations) = (&self.layouts, &self.observations);
+        let done = self.fleet.some(&keys, async |key, host| {
+            for (component, mut launched) in observations[&key].launched.clone() {
+                launched.distrust();
+                if let Some(record) = launched.record() {
+                    launches::put(&host, &layouts[&key].unit(component), record).await?;
+                }
             }
-        })
-        .await
+            Ok(())
+        });
+        most_severe(done.await).map(drop)
     }
 }

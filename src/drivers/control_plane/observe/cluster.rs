@@ -3,12 +3,11 @@
 
 use std::time::Duration;
 
-use clients::kubernetes::{Api, Binding, CallError, Request, names_admission};
+use clients::kubernetes::{Api, Binding, CallError, names_admission};
 use host::HostError;
 use planner::control_plane::{ClusterWork, Component, KUBELET_CLIENT};
 use planner::health::{About, Finding};
 use planner::undecryptable::UndecryptableSecret;
-use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use super::readiness::{OBSERVATION_LIMIT, Server};
@@ -37,22 +36,9 @@ impl Reported {
     }
 }
 
-/// Sends a write through authentication, authorization and the admission plugins, without storing it. Kubernetes lets no webhook or
-/// policy see the bindings of policies, so nothing inside the cluster can refuse this write.
-pub(crate) async fn try_exempt_write(api: &Api) -> Result<(), CallError> {
-    let binding = json!({
-        "apiVersion": "admissionregistration.k8s.io/v1",
-        "kind": "ValidatingAdmissionPolicyBinding",
-        "metadata": {"generateName": "ha-trial-"},
-        "spec": {"policyName": "ha-trial", "validationActions": ["Audit"]},
-    });
-    let path = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings?dryRun=All";
-    api.request(Request::Create(&binding), path).await.map(drop)
-}
-
-/// Returns true if an API server answers that write with a refusal.
+/// Returns true if an API server answers the test write with a refusal.
 pub(super) async fn refuses_writes(api: &Api) -> bool {
-    let answer = timeout(OBSERVATION_LIMIT, try_exempt_write(api)).await;
+    let answer = timeout(OBSERVATION_LIMIT, api.try_write()).await;
     matches!(answer, Ok(Err(error)) if matches!(error.status(), Some(400 | 403 | 422)))
 }
 

@@ -1,30 +1,31 @@
 //! The raw answers of a host's agent, and the planner facts that are derived from them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use formats::service;
 use host::messages::{self, FactsReply, file};
 use host::{File, HostError};
 use planner::control_plane::{
-    CaKind, Component, Desired, EncryptionFile, Keyring, Part, Route, Settings, Version,
+    CaKind, Component, EncryptionFile, Keyring, Part, Route, Settings, StartSettings, Version,
     has_version, is_secret_file, settings,
 };
 use planner::health::{Activity, Service};
 use planner::host::{Certificates, Unit};
+use planner::launch::{Launched, Launches};
 use planner::pki::{self, Found, Pair, Reason, Seen};
 use sha256::Sha256;
 
 use super::{LEAVES, now};
 use crate::drivers::binaries::Binaries;
-use crate::drivers::ca_rotation::Rotation;
-use crate::drivers::control_plane::journal::{HostState, Started};
+use crate::drivers::ca_rotation::{MARK, Rotation};
+use crate::drivers::control_plane::journal::HostState;
 use crate::drivers::control_plane::keys;
 use crate::drivers::control_plane::keys::{Copies, rotation};
-use crate::drivers::control_plane::layout::{HostLayout, Wanted, stamp, start_digest};
+use crate::drivers::control_plane::layout::{HostLayout, Wanted};
 use crate::drivers::control_plane::run_config::RunConfig;
 use crate::drivers::health::service;
 use crate::drivers::installed_versions::{actual, installed};
+use crate::drivers::launches::launched;
 use crate::drivers::services::state;
 use crate::drivers::signing::found_key;
 
@@ -36,18 +37,28 @@ pub(crate) struct HostReply<'a> {
     pub(crate) contents: BTreeMap<String, Option<Vec<u8>>>,
     pub(crate) host_state: HostState,
     pub(crate) ca_rotation: Rotation,
+    /// The records of the components that have one.
+    pub(crate) launches: BTreeMap<Component, Launches<StartSettings>>,
 }
 
 /// The observed state of one component on a host.
 pub(crate) struct PartOnDisk {
     /// The planner's view of the component.
     pub(crate) part: Part,
-    /// The version and stamp that would be recorded if the component were started now.
-    pub(crate) started: Option<Started>,
-    /// The address on which the component listens. Known only if it was started with the files that are on disk.
-    pub(crate) address: Option<IpAddr>,
-    /// True if an earlier provider version wrote the files. They start the same process, but lack later additions.
-    pub(crate) has_legacy_files: bool,
+    pub(crate) launched: Launched<StartSettings>,
+    /// The reason why the files of the component are not the desired ones.
+    pub(crate) difference: Option<FileDifference>,
+}
+
+/// The origin of files that are not the desired ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FileDifference {
+    /// Somebody has edited or removed a file.
+    Edit,
+    /// An apply has written other settings, and has not finished.
+    UnfinishedApply,
+    /// An earlier provider version has written the desired settings.
+    EarlierProvider,
 }
 
 impl HostReply<'_> {
@@ -151,16 +162,6 @@ impl HostReply<'_> {
         self.layout.wanted(&self.run_config.desired, component, version, keyring)
     }
 
-    /// Returns the text of a component's unit, as this provider version writes it.
-    fn unit_for(
-        &self,
-        desired: &Desired,
-        component: Component,
-        keyring: &Keyring,
-    ) -> Result<Vec<u8>, HostError> {
-        Ok(self.layout.wanted(desired, component, desired.version, keyring)?.unit.content)
-    }
-
     /// Returns the route to etcd that the API server takes at its next start.
     pub(crate) fn route_in_unit(&self) -> Route {
         Route::in_unit(self.text(&self.layout.unit_path(Component::ApiServer)))
@@ -180,7 +181,6 @@ impl HostReply<'_> {
             let has_secret = |found: &[u8]| has_version(&it.content, found);
             self.digest(&it.path) == Some(&Sha256::digest(&it.content)[..])
                 || is_secret_file(&it.path) && self.content(&it.path).is_some_and(has_secret)
-                || self.has_earlier_edition(it)
         };
         let matches = wanted.files.iter().filter(is_there);
         // These files match the desired ones, so use the desired content instead of reading them from the host.
@@ -207,42 +207,48 @@ impl HostReply<'_> {
             && definition.as_ref().is_some_and(|it| service::has_secrets(it));
         let on_disk = settings(desired, component, placement, at, (text, environment), files)
             .map(|it| Settings { is_current: it.is_current && !is_lost, ..it });
+        let record = self.launches.get(&component).cloned();
+        let mut launched = launched(record, self.facts, &layout.unit(component));
+        if let Some(found) = on_disk.filter(|it| it.is_current && self.may_adopt(&launched)) {
+            let launch = layout.wanted(desired, component, found.version, keyring)?.launch;
+            launched.adopt(launch, false);
+        }
         let unit = self.unit(component).map_or(Unit::Absent, state);
-        let running = if unit.is_down() {
-            None
-        } else {
-            self.running(component, keyring, route, definition.as_ref())?
-        };
-        let started = on_disk.zip(definition.as_ref()).map(|(found_settings, definition)| {
-            let released = service::render_released(definition);
-            let digest = |it: &File| match self.content(&it.path) {
-                Some(found) => start_digest(&it.path, found),
-                None => self.digest(&it.path).unwrap_or_default().to_vec(),
-            };
-            let files = wanted.files.iter().map(|it| (it.path.as_str(), digest(it)));
-            let unit = (wanted.unit.path.as_str(), Sha256::digest(&released).to_vec());
-            // A process that starts without its secret variables must be restarted once they are restored.
-            let lost = is_lost.then(|| (environment_path.as_str(), Vec::new()));
-            let stamp = stamp(std::iter::once(unit).chain(files).chain(lost));
-            Started { version: found_settings.version.to_string(), stamp }
-        });
-        let is_what_runs =
-            started.is_some() && started.as_ref() == self.host_state.started(component);
-        let address = definition.as_ref().filter(|_| is_what_runs).and_then(|unit| {
-            unit.arguments.iter().find_map(|it| it.strip_prefix("--bind-address=")?.parse().ok())
-        });
+        let running = (!unit.is_down()).then(|| self.running(component, &launched, keyring, route));
         let on_disk = on_disk.map(|it| {
             let installed = it.version.to_string();
             it.with_actual(actual(&self.facts.projects, &installed, component.program()))
         });
-        let has_legacy_files = on_disk.is_some_and(|it| it.is_spec(desired.version))
-            && (lacks_proxy
-                || text.as_bytes() != self.unit_for(desired, component, keyring)?
-                || wanted.files.iter().any(|it| self.has_earlier_edition(it)));
-        // Mark the files as outdated, so that they are rewritten. That causes no restart.
-        let on_disk =
-            on_disk.map(|it| Settings { is_current: it.is_current && !has_legacy_files, ..it });
-        Ok(PartOnDisk { part: Part { unit, on_disk, running }, started, address, has_legacy_files })
+        let version = on_disk.map_or(desired.version, |it| it.version);
+        let settings = StartSettings::new(desired, component, placement, version, keyring);
+        let is_recorded = launched.settings_on_disk() == Some(&settings);
+        let has_desired_files = on_disk.is_some_and(|it| it.is_current);
+        let is_current = has_desired_files
+            && is_recorded
+            && !lacks_proxy
+            && text.as_bytes() == layout.wanted(desired, component, version, keyring)?.unit.content;
+        let difference = match launched.settings_on_disk() {
+            _ if is_current && version == desired.version => None,
+            None if has_desired_files && !launched.is_stored() => {
+                Some(FileDifference::EarlierProvider)
+            }
+            None if launched.has_only_own_files() => Some(FileDifference::UnfinishedApply),
+            None => Some(FileDifference::Edit),
+            Some(_) if is_recorded && version == desired.version => {
+                Some(FileDifference::EarlierProvider)
+            }
+            Some(_) => Some(FileDifference::UnfinishedApply),
+        };
+        let on_disk = on_disk.map(|it| Settings { is_current, ..it });
+        Ok(PartOnDisk { part: Part { unit, on_disk, running }, launched, difference })
+    }
+
+    /// Returns true if the files of a component without a record show the settings of its process. They do not during a change of
+    /// settings, or after a change of the CAs.
+    fn may_adopt(&self, launched: &Launched<StartSettings>) -> bool {
+        !launched.is_stored()
+            && self.host_state.previous.is_none()
+            && !launched.process().is_older_than(&self.layout.pki(MARK))
     }
 
     /// Lists the components that wait for a restart after their third exit or a later one.
@@ -263,8 +269,12 @@ impl HostReply<'_> {
     }
 
     /// Returns the running version and the recorded version of a component, if they differ.
-    pub(crate) fn mislabeled(&self, component: Component) -> Option<(Version, Version)> {
-        let started = self.host_state.started(component)?.version.parse().ok()?;
+    pub(crate) fn mislabeled(
+        &self,
+        component: Component,
+        launched: &Launched<StartSettings>,
+    ) -> Option<(Version, Version)> {
+        let started = launched.settings()?.version()?;
         self.runs(component).filter(|it| *it != started).map(|it| (it, started))
     }
 

@@ -20,14 +20,16 @@ use host::{Host, HostError};
 use planner::artifacts::{Architecture, Project};
 use planner::control_plane::{
     CaKind, Component, Desired, EncryptionFile, EncryptionKey, EtcdEndpoint, Facts, Keyring,
-    Minors, Part, Settings, UnmanagedEncryption, Version, is_read_in_part,
+    Minors, Part, Settings, StartSettings, UnmanagedEncryption, Version, has_issuers,
+    is_secret_file,
 };
 use planner::host::{MachineId, Owner};
+use planner::launch::Launched;
 use planner::pki::{Found, Pair, Seen};
 use time::OffsetDateTime;
 
-use self::host_facts::{HostReply, PartOnDisk};
-use super::journal::{HostState, Started};
+use self::host_facts::{FileDifference, HostReply, PartOnDisk};
+use super::journal::HostState;
 use super::keys::sealed_bundle::Sealed;
 use super::keys::{Copies, keys_id};
 use super::layout::HostLayout;
@@ -36,7 +38,7 @@ use super::run_config::RunConfig;
 use crate::drivers::ca_rotation::{MARK, Rotation};
 use crate::drivers::journal::Journal as _;
 use crate::drivers::renewal::Change;
-use crate::drivers::{Marker, Recorded, SeenHost, record_name};
+use crate::drivers::{Marker, Recorded, SeenHost, launches, record_name};
 
 /// The leaf certificates of a node, each with the CA that signs it.
 pub(super) const LEAVES: [(&str, CaKind); 6] = [
@@ -74,14 +76,10 @@ pub struct HostObservation {
     pub(super) architecture: Option<Architecture>,
     /// The kernel's hostname, which the components use in their leases.
     pub(super) hostname: String,
-    /// The version and stamp of each component's files on disk.
-    pub(super) on_disk: BTreeMap<Component, Started>,
-    /// The addresses on which the components listen, where known.
-    addresses: BTreeMap<Component, IpAddr>,
-    /// The components whose unit or files are missing or differ from the desired ones.
-    pub(super) edited: BTreeSet<Component>,
-    /// The components whose files were written by an earlier provider version.
-    pub(super) legacy: BTreeSet<Component>,
+    /// The record and the process of each component.
+    pub(super) launched: BTreeMap<Component, Launched<StartSettings>>,
+    /// The components whose unit or files are not the desired ones.
+    pub(super) differences: BTreeMap<Component, FileDifference>,
     /// The running version and the recorded version of each component for which they differ.
     pub(super) mislabeled: BTreeMap<Component, (Version, Version)>,
     /// The drift line for installed binaries that do not match a pinned checksum.
@@ -161,8 +159,10 @@ impl HostObservation {
         component: Component,
     ) -> SocketAddr {
         let mut socket = layout.socket(desired, component);
-        if let Some(address) = self.addresses.get(&component) {
-            socket.set_ip(*address);
+        let bound =
+            running::flag(&self.launched[&component].process().arguments, "--bind-address=");
+        if let Some(address) = bound.and_then(|it| it.parse::<IpAddr>().ok()) {
+            socket.set_ip(address);
         }
         socket
     }
@@ -203,7 +203,7 @@ pub(super) async fn observe(
     let (desired, server) = (&run_config.desired, Component::ApiServer);
     let files =
         layout.wanted(desired, server, desired.version, &Keyring::default())?.files.into_iter();
-    let in_part = files.map(|it| it.path).filter(|it| is_read_in_part(it));
+    let in_part = files.map(|it| it.path).filter(|it| is_secret_file(it) || has_issuers(it));
     let paths: Vec<_> = own
         .into_iter()
         .chain(leaves)
@@ -213,8 +213,21 @@ pub(super) async fn observe(
         .collect();
     let claim = &run_config.own.claim;
     let names = [record_name(claim), HostState::name(claim), Sealed::name(claim)];
-    let (facts, ca_rotation, renewal, proxy, records, contents) = tokio::try_join!(
-        host.facts(request(layout, run_config)?),
+    let mut request = request(layout, run_config)?;
+    let facts = async {
+        let read = async |it: &Component| {
+            let record = launches::read(host, &layout.unit(*it)).await?;
+            Ok::<_, HostError>(record.map(|record| (*it, record)))
+        };
+        let found = try_join_all(Component::ALL.iter().map(read)).await?;
+        let found: BTreeMap<_, _> = found.into_iter().flatten().collect();
+        for record in found.values() {
+            launches::add_files(&mut request, Some(record));
+        }
+        Ok((host.facts(request).await?, found))
+    };
+    let ((facts, launches), ca_rotation, renewal, proxy, records, contents) = tokio::try_join!(
+        facts,
         async { run_config.cas().observe(host).await },
         async { run_config.renewal(layout).observe(host, &run_config.hosts).await },
         etcd_proxy::status(host, &desired.name),
@@ -235,7 +248,15 @@ pub(super) async fn observe(
     };
     let contents: BTreeMap<String, Option<Vec<u8>>> = paths.into_iter().zip(contents).collect();
     assemble(
-        &HostReply { layout, run_config, facts: &facts, contents, host_state, ca_rotation },
+        &HostReply {
+            layout,
+            run_config,
+            facts: &facts,
+            contents,
+            host_state,
+            ca_rotation,
+            launches,
+        },
         &records,
         host.key(),
         (renewal, proxy.as_ref()),
@@ -296,21 +317,14 @@ fn assemble(
     let copies = Copies::of(raw, &pki, &cas);
     let keys = keys_id(raw, &pki, keyring.first.as_ref());
     let recorded = Recorded::of(records, &run_config.own.claim);
-    let (mut parts, mut on_disk, mut edited) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
-    let (mut mislabeled, mut legacy) = (BTreeMap::new(), BTreeSet::new());
-    let mut addresses = BTreeMap::new();
+    let (mut parts, mut launched) = (Vec::new(), BTreeMap::new());
+    let (mut mislabeled, mut differences) = (BTreeMap::new(), BTreeMap::new());
     for component in Component::ALL.iter().copied() {
-        let PartOnDisk { part, started, address, has_legacy_files } =
-            raw.part(component, &keyring, proxy.route)?;
-        if has_legacy_files {
-            legacy.insert(component);
-        } else if !part.is_on_disk(run_config.desired.version) {
-            edited.insert(component);
-        }
-        on_disk.extend(started.map(|it| (component, it)));
-        addresses.extend(address.map(|it| (component, it)));
-        mislabeled.extend(raw.mislabeled(component).map(|it| (component, it)));
-        parts.push(part);
+        let found: PartOnDisk = raw.part(component, &keyring, proxy.route)?;
+        differences.extend(found.difference.map(|it| (component, it)));
+        mislabeled.extend(raw.mislabeled(component, &found.launched).map(|it| (component, it)));
+        launched.insert(component, found.launched);
+        parts.push(found.part);
     }
     let sealed = Sealed::of(records, &run_config.own.claim);
     let (installed, pin_drift) = raw.installed();
@@ -362,10 +376,8 @@ fn assemble(
         proxy,
         architecture: Architecture::of_kernel(&raw.facts.architecture),
         hostname: raw.facts.hostname.clone(),
-        on_disk,
-        addresses,
-        edited,
-        legacy,
+        launched,
+        differences,
         mislabeled,
         pin_drift,
         marker: Marker::of(records, &run_config.own.claim),

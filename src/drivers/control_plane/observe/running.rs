@@ -1,25 +1,15 @@
-//! The settings of running processes, according to the journal and to their command lines.
-//!
-//! A stamp in the journal covers the whole unit, including the list of etcd members and the etcd generation. Neither always needs a
-//! restart, so a stamp is also compared with the desired unit as it would be with earlier values. Before a unit gets the new values,
-//! its stamp is replaced with that of the new unit. The same holds for a unit that is pointed at the etcd proxy. The members or the proxy
-//! that an API server really uses are in its command line.
+//! The settings of running processes, according to their launches and to their command lines.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use formats::service::{self, Definition};
-use host::HostError;
 use planner::control_plane::{
     Component, Desired, Etcd, EtcdEndpoint, GENERATION, Keyring, Minors, Route, Settings, Spec,
-    Version, acting_minor, etcd_servers,
+    StartSettings, acting_minor, etcd_servers,
 };
+use planner::launch::Launched;
 
 use super::host_facts::HostReply;
-use crate::drivers::control_plane::ControlPlane;
-use crate::drivers::control_plane::journal::Started;
-use crate::drivers::control_plane::layout::Wanted;
-use crate::engine::FleetKey;
 
 /// Returns `desired` with another etcd generation.
 pub fn with_generation(desired: &Desired, generation: u64) -> Option<Desired> {
@@ -79,97 +69,23 @@ impl HostReply<'_> {
         (!is_same).then_some(list)
     }
 
-    /// Returns the settings with which a component was started, apart from the list of etcd members. A process without an entry in the
-    /// journal counts as outdated. `on_disk` is the component's unit.
+    /// Returns the settings with which a component runs, apart from the list of etcd members. `route` is the desired route of the node.
+    /// An API server takes the route through the proxy at its next start, but has to restart if it may no longer use the proxy.
     pub(crate) fn running(
         &self,
         component: Component,
+        launched: &Launched<StartSettings>,
         keyring: &Keyring,
         route: Route,
-        on_disk: Option<&Definition>,
-    ) -> Result<Option<Settings>, HostError> {
-        let desired = &*self.run_config.desired.with_route(route);
-        let Some(started) = self.host_state.started(component) else {
-            let version = self.runs(component).unwrap_or(desired.version);
-            return Ok(Some(Settings { version, is_current: false }));
-        };
-        let Ok(version) = started.version.parse() else { return Ok(None) };
-        let wanted = self.layout.wanted(desired, component, version, keyring)?;
-        let mut is_current = started.stamp == wanted.stamp();
-        if !is_current {
-            for earlier in self.equivalents(desired, component, on_disk) {
-                // Only the unit may differ. After a restore, the encryption configuration may need older keys again.
-                let earlier = self.layout.wanted(&earlier, component, version, keyring)?;
-                is_current |= started.stamp == wanted.stamp_with_unit_of(&earlier);
-            }
-        }
-        Ok(Some(Settings { version, is_current }.with_actual(self.runs(component))))
-    }
-
-    /// Lists the earlier specs that may be in the journal, and whose differences from the desired spec need no restart by themselves.
-    fn equivalents(
-        &self,
-        desired: &Desired,
-        component: Component,
-        on_disk: Option<&Definition>,
-    ) -> Vec<Desired> {
-        let mut specs = Vec::new();
-        if let Some(unit) = on_disk
-            && self.host_state.restored(component) == Some(desired.etcd.generation)
-        {
-            specs.extend(with_generation(desired, generation_in_unit(unit)));
-        }
-        if component != Component::ApiServer {
-            return specs;
-        }
-        // Earlier provider versions kept the stamp of a single member's unit when etcd grew.
-        let address = Some(self.layout.placement.address);
-        let own = desired.etcd.endpoints.iter().find(|it| it.address() == address);
-        let lists = [
-            on_disk.and_then(|it| etcd_servers(&it.arguments)),
-            etcd_servers(self.server_arguments()),
-            own.map(|it| vec![it.clone()]),
-        ];
-        let mut others = Vec::new();
-        for spec in std::iter::once(desired).chain(&specs) {
-            let direct = spec.with_route(Route::Direct);
-            others.extend(lists.iter().flatten().map(|it| direct.with_members(it)));
-        }
-        specs.extend(others);
-        // An interrupted apply may have recorded the stamp of the unit with the proxy, and a member may have failed since.
-        if desired.route == Route::Direct && Route::of(self.server_arguments()) == Route::Direct {
-            specs.push(desired.with_route(Route::Proxy).into_owned());
-        }
-        specs
-    }
-}
-
-impl ControlPlane<'_> {
-    /// Records the stamps of the files that are about to be written, for the processes that need no restart for them.
-    pub(crate) async fn update_stamps(
-        &mut self,
-        wanted: &BTreeMap<FleetKey, Vec<(Component, Wanted)>>,
-        version: Version,
-    ) -> Result<(), HostError> {
-        let mut stamps = Vec::new();
-        for (key, components) in wanted {
-            let Some(observation) = self.observations.get(key) else { continue };
-            for (component, files) in components {
-                let started = Started { version: version.to_string(), stamp: files.stamp() };
-                let running = observation.facts.part(*component).running;
-                if running.is_some_and(|it| it.is_spec(version))
-                    && observation.host_state.started(*component).is_some_and(|it| *it != started)
-                {
-                    stamps.push((key.clone(), *component, started));
-                }
-            }
-        }
-        let keys: BTreeSet<_> = stamps.iter().map(|it| it.0.clone()).collect();
-        self.update_journal(&keys, |key, journal| {
-            for (_, component, started) in stamps.iter().filter(|(host, ..)| host == key) {
-                journal.start(*component, Some(started.clone()));
-            }
-        })
-        .await
+    ) -> Settings {
+        let (desired, found) = (&self.run_config.desired, launched.settings());
+        let version = found.and_then(StartSettings::version).or(self.runs(component));
+        let version = version.unwrap_or(desired.version);
+        let wanted =
+            StartSettings::new(desired, component, self.layout.placement, version, keyring);
+        let loses_proxy =
+            route == Route::Direct && Route::of(&launched.process().arguments) == Route::Proxy;
+        let is_current = found == Some(&wanted) && launched.deviation().is_none() && !loses_proxy;
+        Settings { version, is_current }.with_actual(self.runs(component))
     }
 }

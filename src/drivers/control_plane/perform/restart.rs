@@ -12,11 +12,12 @@ use planner::name::Name;
 use super::dry_run::dry_run;
 use super::handover::{move_leaders, stop_leaders};
 use crate::drivers::batch::{all_ok, put_all};
-use crate::drivers::control_plane::journal::{HostState, Previous, Started};
+use crate::drivers::control_plane::ControlPlane;
+use crate::drivers::control_plane::journal::{HostState, Previous};
 use crate::drivers::control_plane::layout::{HostLayout, Wanted};
 use crate::drivers::control_plane::observe::content;
 use crate::drivers::control_plane::observe::readiness::{Server, hangs};
-use crate::drivers::control_plane::{ControlPlane, HostObservation};
+use crate::drivers::launches;
 use crate::drivers::services::{UNITS, prepare_start};
 use crate::engine::{FleetKey, most_severe};
 
@@ -81,45 +82,31 @@ impl ControlPlane<'_> {
         components: &[Component],
         version: Version,
     ) -> Result<(), HostError> {
-        if components.contains(&Component::ApiServer) {
-            self.require_restart_after_plaintext(keys).await?;
-        }
         let wanted = self.all_wanted(keys, components, version)?;
-        self.update_stamps(&wanted, version).await?;
-        let layouts = &self.layouts;
+        let (layouts, observations) = (&self.layouts, &self.observations);
         let done = self.fleet.some(keys, async |key, host| {
-            make_directories(&host, &layouts[&key]).await?;
+            let (layout, observation) = (&layouts[&key], &observations[&key]);
+            let record = async |(component, wanted): &(Component, Wanted)| {
+                let mut launched = observation.launched[component].clone();
+                // An API server reloads a reverted encryption configuration up to a minute later. Without a restart, it could write
+                // unencrypted Secrets during or after their rewrite.
+                if *component == Component::ApiServer && observation.facts.stores_plaintext {
+                    launched.distrust();
+                }
+                let record = launched.before_write(wanted.launch.clone());
+                launches::put(&host, &layout.unit(*component), &record).await
+            };
+            all_ok(join_all(wanted[&key].iter().map(record)).await)?;
+            make_directories(&host, layout).await?;
             for batch in batches(&wanted[&key]) {
                 put_all(&host, batch).await?;
             }
             host.service(Action::ReadUnits, "").await.map(drop)
         });
-        most_severe(done.await)?;
-        for (key, wanted) in wanted {
-            let Some(observation) = self.observations.get_mut(&key) else { continue };
-            for (component, wanted) in wanted {
-                let started = Started { version: version.to_string(), stamp: wanted.stamp() };
-                observation.on_disk.insert(component, started);
-            }
-        }
-        Ok(())
+        most_severe(done.await).map(drop)
     }
 
-    /// Forces a restart of each API server that stores Secrets unencrypted, by clearing the record of its start settings.
-    ///
-    /// An API server reloads a reverted encryption configuration up to a minute later. Without the restart, it could write
-    /// unencrypted Secrets during or after their rewrite.
-    async fn require_restart_after_plaintext(
-        &mut self,
-        keys: &BTreeSet<FleetKey>,
-    ) -> Result<(), HostError> {
-        let mut keys = keys.clone();
-        keys.retain(|key| self.observations.get(key).is_some_and(|it| it.facts.stores_plaintext));
-        self.update_journal(&keys, |_, it| it.start(Component::ApiServer, None)).await
-    }
-
-    /// Starts or restarts components with the files on disk, then records their settings. A crash in between causes an extra restart,
-    /// never a missed one.
+    /// Starts or restarts components with the files on disk.
     pub(crate) async fn run(
         &mut self,
         keys: &BTreeSet<FleetKey>,
@@ -137,7 +124,6 @@ impl ControlPlane<'_> {
         };
         let limit = (desired.shutdown_delay.as_secs() + 85 + MARGIN).try_into().unwrap_or(u32::MAX);
         let done = self.fleet.some(keys, async |key, host| {
-            let mut refused = Vec::new();
             for component in components {
                 let unit = layouts[&key].unit(*component);
                 prepare_start(&host, &unit).await?;
@@ -156,7 +142,6 @@ impl ControlPlane<'_> {
                 match host.service_within(action, &unit, limit).await {
                     Err(error @ HostError::Failed { .. }) => {
                         tracing::warn!(host = %host.name(), %error, "a component did not become ready");
-                        refused.push(*component);
                     }
                     Err(error) => return Err(error),
                     // The new API server serves no client yet, so this is the time to restart its proxy.
@@ -166,40 +151,13 @@ impl ControlPlane<'_> {
                     Ok(_) => {}
                 }
             }
-            Ok(refused)
+            let units: Vec<_> = components.iter().map(|it| layouts[&key].unit(*it)).collect();
+            all_ok(join_all(units.iter().map(|unit| launches::note_start(&host, unit))).await)
         });
         let done = most_severe(done.await);
         // Reset the startup timers even if the reply was lost, because the components may have started.
         self.round.started(keys, components);
-        let refused = done?;
-        let on_disk = |key: &FleetKey, component: Component| {
-            self.observations.get(key).and_then(|it| it.on_disk.get(&component)).cloned()
-        };
-        let started: BTreeMap<_, Vec<_>> = keys
-            .iter()
-            .map(|key| (key.clone(), components.iter().map(|it| on_disk(key, *it)).collect()))
-            .collect();
-        let runs = |observation: &HostObservation, component: Component| {
-            observation.facts.part(component).running.is_some()
-        };
-        let went_on: BTreeSet<_> = keys
-            .iter()
-            .flat_map(|key| components.iter().map(move |it| (key.clone(), *it)))
-            .filter(|(key, it)| {
-                action == Action::Start
-                    && self.observations.get(key).is_some_and(|observation| runs(observation, *it))
-            })
-            .collect();
-        self.update_journal(keys, |key, host_state| {
-            for (component, started) in components.iter().zip(&started[key]) {
-                // Keep the old entry if the process was already running, or if its restart failed and the old process may still run.
-                let is_refused = refused.get(key).is_some_and(|it| it.contains(component));
-                if !is_refused && !went_on.contains(&(key.to_owned(), *component)) {
-                    host_state.start(*component, started.clone());
-                }
-            }
-        })
-        .await
+        done.map(drop)
     }
 
     /// Prepares the restart of components, so that it leaves no lease without an active leader.
@@ -228,11 +186,25 @@ impl ControlPlane<'_> {
         version: Version,
     ) -> Result<(), HostError> {
         let keys = BTreeSet::from([FleetKey::current(host)]);
+        self.require_effect(&FleetKey::current(host), components)?;
         self.dry_run(&keys, components, version).await?;
         self.save_rollback_copy(host).await?;
         self.reconfigured.insert(FleetKey::current(host));
         self.write(&keys, components, version).await?;
         self.run(&keys, components, Action::Restart).await
+    }
+
+    /// Refuses the restart of a working node whose new settings a drop-in would defeat. A repair goes ahead.
+    fn require_effect(&self, key: &FleetKey, components: &[Component]) -> Result<(), HostError> {
+        let Some(observation) = self.observations.get(key) else { return Ok(()) };
+        let (mut facts, layout) = (observation.facts.clone(), &self.layouts[key]);
+        self.round.judge(key, &mut facts);
+        if !facts.is_whole() || self.failed_trial.contains(key) || self.refuses_writes(key) {
+            return Ok(());
+        }
+        components.iter().try_for_each(|it| {
+            launches::require_effect(&layout.host, &layout.unit(*it), &observation.launched[it])
+        })
     }
 
     /// Saves the current files for a rollback, unless an older working copy exists or they are too new for the data. The journal is
@@ -246,11 +218,10 @@ impl ControlPlane<'_> {
         else {
             return Ok(());
         };
-        let Some(server) = observation.on_disk.get(&Component::ApiServer) else { return Ok(()) };
-        let version = server.version.clone();
-        let parts = observation.on_disk.iter();
-        let parts = parts.map(|(it, on_disk)| (it.program().to_owned(), on_disk.clone())).collect();
-        let previous = Previous { version, parts, is_over: false };
+        let Some(server) = observation.facts.part(Component::ApiServer).on_disk else {
+            return Ok(());
+        };
+        let previous = Previous::new(server.version);
         let keys = BTreeSet::from([key]);
         let files = self.files(host)?;
         let layouts = &self.layouts;
@@ -309,12 +280,18 @@ impl ControlPlane<'_> {
         most_severe(removed.await).map(drop)
     }
 
-    /// Returns the desired units and files of all components of a node.
+    /// Returns the paths and modes of what a rollback restores: the units, files and records of all components of a node.
     fn files(&self, host: &Name) -> Result<Vec<File>, HostError> {
         let key = BTreeSet::from([FleetKey::current(host)]);
         let wanted = self.all_wanted(&key, Component::ALL, self.run_config.desired.version)?;
         let all = wanted.values().flatten().flat_map(|(_, it)| it.all());
-        Ok(all.cloned().collect())
+        let layout = &self.layouts[&FleetKey::current(host)];
+        let records = Component::ALL.iter().map(|it| File {
+            path: launches::path(&layout.unit(*it)),
+            mode: 0o600,
+            ..File::default()
+        });
+        Ok(all.cloned().chain(records).collect())
     }
 
     /// Reads from the log why a component is not ready. A rollback calls this first, because its restart fills the log.
@@ -339,22 +316,26 @@ impl ControlPlane<'_> {
             let cause = self.failure_cause(&key).await;
             self.failed.insert(host.clone(), cause);
         }
-        let Some(previous) = previous else { return Ok(()) };
+        if previous.is_none() {
+            return Ok(());
+        }
         let files = self.files(host)?;
         let layouts = &self.layouts;
         let restored = self.fleet.some(&keys, async |key, host| {
             for file in &files {
                 let last_good = layouts[&key].last_good(&file.path);
-                let Some(content) = content(&host, &last_good).await? else { continue };
-                host.put(File { content, ..file.clone() }).await?;
+                match content(&host, &last_good).await? {
+                    Some(content) => host.put(File { content, ..file.clone() }).await?,
+                    // A node of an earlier release had no record, and the new one describes the settings that have failed.
+                    None if file.path.starts_with(launches::DIRECTORY) => {
+                        host.remove(&file.path, false).await?
+                    }
+                    None => false,
+                };
             }
             host.service(Action::ReadUnits, "").await.map(drop)
         });
         most_severe(restored.await)?;
-        if let Some(observation) = self.observations.get_mut(&key) {
-            let part = |it: &Component| Some((*it, previous.parts.get(it.program())?.clone()));
-            observation.on_disk = Component::ALL.iter().filter_map(part).collect();
-        }
         self.run(&keys, Component::ALL, Action::Restart).await?;
         self.remove_rollback_copy(&keys).await
     }

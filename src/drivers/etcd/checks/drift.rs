@@ -48,7 +48,9 @@ fn of_host(layout: &HostLayout, seen: &HostObservation, wanted: Version) -> Vec<
         }
     } else if let Some(older) = facts.on_disk.map(|it| it.version).filter(|it| *it < wanted) {
         found.push(Finding::on(name, format!("{unit} has etcd {older} instead of {wanted}")));
-    } else if seen.is_unit_edited {
+    } else if let Some(deviation) = seen.launched.deviation() {
+        found.push(Finding::on(name, deviation.finding(&unit)));
+    } else if !seen.is_unit_legacy && facts.on_disk.is_none_or(|it| !it.is_current) {
         found.push(Finding::on(name, format!("{unit} was edited")));
     } else if facts.running.is_some_and(|it| !it.is_current) {
         found.push(Finding::on(name, format!("{unit} runs with outdated settings")));

@@ -12,21 +12,22 @@ use planner::etcd::{ClusterName, MemberId, quorum};
 use planner::health::Space;
 use planner::health::{Advisory, Expiring, Fault, Health, Problem};
 use planner::name::Name;
+use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 
 use super::freed_space;
-use super::status::alarms;
+use super::status::{Report, Seen, conclude, reported};
 use crate::drivers::etcd::observe::hashes::lagging;
 use crate::drivers::etcd::observe::members::{Answer, ask_through};
 use crate::drivers::etcd::run_config::PEER;
-use crate::drivers::etcd_client::{Access, certificates, credentials};
+use crate::drivers::etcd_client::{Access, SERVER, certificates, credentials};
 use crate::drivers::health::{
-    Checked, HostChecks, Links, Services, check_hosts, expiries, locate, retry_until,
-    without_credentials,
+    Checked, HostChecks, Links, Services, check_hosts, expiries, first_expiry, locate, retry_until,
+    trouble, without_credentials,
 };
 use crate::drivers::records::EtcdRecord;
 use crate::drivers::{backup, renewal};
-use crate::engine::Fleet;
+use crate::engine::{Fleet, FleetKey};
 
 /// The results of one host.
 struct Member {
@@ -36,6 +37,8 @@ struct Member {
     quota: u64,
     has_backup: bool,
     activity: Activity,
+    /// The earliest expiry of the member's certificates.
+    expires: Option<OffsetDateTime>,
 }
 
 /// Returns the unit of the member, and the units that renew its certificates and defragment it.
@@ -49,7 +52,7 @@ pub(crate) fn units(cluster: &ClusterName) -> [String; 3] {
 }
 
 /// Checks each member, its connections to the others, and its space.
-pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health {
+pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> (Health, Report) {
     let credentials = timeout_at(by, credentials(fleet, access)).await.ok().flatten();
     let credentials = credentials.as_ref();
     let HostChecks { results: members, mut health, .. } =
@@ -59,7 +62,7 @@ pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health
         .await;
     let answers = || members.iter().filter_map(|(key, it)| Some((key, it.answer.as_ref()?)));
     let list = answers().find_map(|(_, it)| it.members.as_ref());
-    health.alarms = alarms(answers());
+    health.alarms = report(&members, access, &health).alarms;
     let space = |member: &Member| {
         let Answer { status, alarms, .. } = member.answer.as_ref()?;
         let space =
@@ -118,7 +121,25 @@ pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health
         let voters = list.members.iter().filter(|it| !it.is_learner).count();
         health.tolerated_failures = reliable_voters.saturating_sub(quorum(voters));
     }
-    if credentials.is_some() { health } else { without_credentials(health) }
+    let health = if credentials.is_some() { health } else { without_credentials(health) };
+    let report = report(&members, access, &health);
+    (health, report)
+}
+
+fn report(members: &BTreeMap<Name, Member>, access: &Access, health: &Health) -> Report {
+    let [unit, ..] = units(&access.name);
+    let seen = |key: &FleetKey| {
+        let member = key.as_current().and_then(|name| members.get(name));
+        let answer = member.and_then(|it| it.answer.as_ref());
+        let serves = answer.is_some_and(|it| it.serves);
+        let seen = Seen {
+            reported: answer.map(reported),
+            expires: member.and_then(|it| it.expires),
+            trouble: trouble(health, key.as_str(), &unit).filter(|_| !serves),
+        };
+        (key.clone(), seen)
+    };
+    conclude(access.members.keys().map(seen).collect())
 }
 
 async fn check_member(
@@ -157,12 +178,14 @@ async fn check_member(
     let directory = certificates(access.name.as_str());
     let files = ["ca.crt", &format!("{PEER}.crt"), &format!("{PEER}.key")]
         .map(|it| format!("{directory}/{it}"));
-    let (member, renewal, defragmentation, activity, peers) = tokio::join!(
+    let leaves = [SERVER, PEER].map(|leaf| format!("{directory}/{leaf}.crt"));
+    let (member, renewal, defragmentation, activity, peers, expires) = tokio::join!(
         services.check(&units[0], probe),
         services.check_if_installed(&units[1]),
         services.check_if_installed(&units[2]),
         freed_space::read(host, &access.name),
-        Links::dial(host, &peers, files)
+        Links::dial(host, &peers, files),
+        first_expiry(host, &leaves)
     );
 
     let Checked { answer, mut problems } = member?;
@@ -186,5 +209,5 @@ async fn check_member(
         .iter()
         .flat_map(|it| &it.names)
         .any(|it| it.starts_with(&prefix));
-    Ok(Member { answer: answer.flatten(), problems, peers, quota, has_backup, activity })
+    Ok(Member { answer: answer.flatten(), problems, peers, quota, has_backup, activity, expires })
 }

@@ -1,24 +1,14 @@
-//! The current status of a cluster. Reading it changes nothing, takes no lock and does not wait for recovery.
+//! The status of a cluster, as its health check has read it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use clients::etcd::{AlarmType, Api, Credentials, Members};
-use host::{Host, HostError};
+use clients::etcd::{AlarmType, Members};
 use planner::etcd::MemberId;
 use planner::health::Unusable;
-use planner::name::Name;
 use time::OffsetDateTime;
-use tokio::time::{Instant, timeout_at};
 
-use crate::drivers::etcd::observe::members::{Answer, ask};
-use crate::drivers::etcd::run_config::PEER;
-use crate::drivers::etcd_client::{Access, SERVER, certificates, issue};
-use crate::drivers::health::first_expiry;
-use crate::engine::{Fleet, FleetKey, chain, unusable};
-
-/// Lifetime of the client certificate. It is longer than any status query.
-const LIFETIME: Duration = Duration::from_mins(10);
+use crate::drivers::etcd::observe::members::Answer;
+use crate::engine::FleetKey;
 
 /// The status of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,89 +66,15 @@ struct Listed {
     is_learner: bool,
 }
 
-/// The results collected from one host.
+/// The results of the health check on one host.
 #[derive(Debug, Default)]
-struct Seen {
-    reported: Option<Reported>,
-    expires: Option<OffsetDateTime>,
-    trouble: Option<Unusable>,
+pub(super) struct Seen {
+    pub(super) reported: Option<Reported>,
+    pub(super) expires: Option<OffsetDateTime>,
+    pub(super) trouble: Option<Unusable>,
 }
 
-/// Queries all members concurrently, each through its own host. Returns by the deadline `by`.
-pub async fn status(fleet: &Fleet, access: &Access, by: Instant) -> Report {
-    let issued = timeout_at(by, issue(fleet, access, "provider", LIFETIME)).await;
-    let credentials = match issued {
-        Ok(Ok(it)) => {
-            Credentials::new(&access.ca, &it.certificate, &it.key).map_err(|it| chain(&it))
-        }
-        Ok(Err(_)) => {
-            Err("no host could sign the client certificate that is needed to query the member"
-                .to_owned())
-        }
-        Err(_) => Err("no host signed a client certificate in time".to_owned()),
-    };
-    let credentials = &credentials;
-    let answers = fleet.observe(async |key, host| {
-        // Results collected before an error or a timeout are kept.
-        let mut seen = Seen::default();
-        let observation =
-            timeout_at(by, observe(&key, &host, access, credentials, &mut seen)).await;
-        seen.trouble = match observation {
-            Ok(Ok(())) => None,
-            Ok(Err(why)) => Some(why.into()),
-            Err(_) => Some("the member did not answer in time".into()),
-        };
-        Ok(seen)
-    });
-    let late = |key: &FleetKey| {
-        let trouble = Some("the host did not answer in time".into());
-        (key.clone(), Seen { trouble, ..Seen::default() })
-    };
-    let seen = match timeout_at(by, answers).await {
-        Ok(answers) => {
-            answers.into_iter().map(|(key, it)| (key, it.unwrap_or_else(unreachable))).collect()
-        }
-        Err(_) => access.members.keys().map(late).collect(),
-    };
-    conclude(seen)
-}
-
-#[expect(clippy::needless_pass_by_value, reason = "for `unwrap_or_else`")]
-fn unreachable(error: HostError) -> Seen {
-    Seen { trouble: Some(unusable(&error)), ..Seen::default() }
-}
-
-async fn observe(
-    key: &FleetKey,
-    host: &Host,
-    access: &Access,
-    credentials: &Result<Credentials, String>,
-    seen: &mut Seen,
-) -> Result<(), String> {
-    seen.expires = expires(host, access).await;
-    let credentials = credentials.as_ref().map_err(Clone::clone)?;
-    let at = access.members.get(key).ok_or("the address of the member is unknown")?;
-    let stream = host.forward(&at.to_string()).await.map_err(|it| chain(&it))?;
-    let api = Api::open(stream, at.ip(), credentials).await.map_err(|it| chain(&it))?;
-    // The process ID is not used here.
-    let answer = ask(api, 0, false).await.ok_or("the member did not report its status")?;
-    seen.reported = Some(reported(&answer));
-    if answer.serves { Ok(()) } else { Err("the member cannot reach a quorum".to_owned()) }
-}
-
-/// Returns the earliest expiry of the member's certificates, or `None` if one is missing or unreadable. A refresh reports that as drift.
-async fn expires(host: &Host, access: &Access) -> Option<OffsetDateTime> {
-    let directory = certificates(access.name.as_str());
-    first_expiry(host, &[SERVER, PEER].map(|leaf| format!("{directory}/{leaf}.crt"))).await
-}
-
-/// Lists the alarms that these members report, each with the member that it is about: "b: NOSPACE".
-pub(crate) fn alarms<'a>(answers: impl Iterator<Item = (&'a Name, &'a Answer)>) -> Vec<String> {
-    let seen = |answer| Seen { reported: Some(reported(answer)), ..Seen::default() };
-    conclude(answers.map(|(key, answer)| (FleetKey::current(key), seen(answer))).collect()).alarms
-}
-
-fn reported(answer: &Answer) -> Reported {
+pub(super) fn reported(answer: &Answer) -> Reported {
     let alarm = |it: &clients::etcd::AlarmMember| match it.alarm() {
         AlarmType::Nospace => Some((it.member_id, "NOSPACE")),
         AlarmType::Corrupt => Some((it.member_id, "CORRUPT")),
@@ -186,7 +102,7 @@ fn reported(answer: &Answer) -> Reported {
     }
 }
 
-fn conclude(seen: BTreeMap<FleetKey, Seen>) -> Report {
+pub(super) fn conclude(seen: BTreeMap<FleetKey, Seen>) -> Report {
     let reported = || seen.values().filter_map(|it| it.reported.as_ref());
     let list = reported().find_map(|it| it.list.clone());
     let has_quorum = list.is_some();

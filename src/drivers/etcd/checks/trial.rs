@@ -2,7 +2,7 @@
 
 use clients::etcd::AlarmType;
 use planner::etcd::{Observed, Step, Unit};
-use planner::trial::{Check, Outcome, Report};
+use planner::trial::{Check, Outcome, Outcomes, Report};
 
 use crate::drivers::etcd::EtcdCluster;
 use crate::drivers::etcd::observe::members::Answer;
@@ -29,7 +29,12 @@ impl Tried for EtcdCluster<'_> {
             (Unit::Stuck, _) => return self.explain_stuck_member(key).await,
             _ => Outcome::Error("etcd does not run".to_owned()),
         };
-        Report::single(Check::EtcdWrite, outcome)
+        let mut outcomes = Outcomes::new();
+        if outcome == Outcome::Passed && self.keeps_access(key) {
+            outcomes = Box::pin(self.try_api_servers()).await;
+        }
+        outcomes.insert(Check::EtcdWrite, outcome);
+        Report::Checked(outcomes)
     }
 
     fn locked_hosts(&mut self) -> (&mut Fleet, &Claim) {
@@ -38,6 +43,14 @@ impl Tried for EtcdCluster<'_> {
 }
 
 impl EtcdCluster<'_> {
+    /// Returns true unless the member gets another address or other CAs. The API servers follow such a change only later in the apply.
+    fn keeps_access(&self, key: &FleetKey) -> bool {
+        let desired = &self.run_config.desired;
+        let wanted = self.layouts[key].start_settings(desired, desired.version);
+        let running = self.observations.get(key).and_then(|it| it.launched.settings());
+        running.is_some_and(|it| wanted.keeps_access_of(it))
+    }
+
     async fn explain_stuck_member(&self, key: &FleetKey) -> Report {
         let explain = async |host| {
             let log = Services::log(&host, &self.layouts[key].unit()).await;

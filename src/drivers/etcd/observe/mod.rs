@@ -8,6 +8,7 @@ mod failure;
 pub(super) mod hashes;
 pub(super) mod host_facts;
 pub(super) mod inspection;
+mod launch;
 pub(super) mod member_health;
 pub(super) mod members;
 mod progress;
@@ -18,24 +19,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
-use host::messages::{self, FactsReply, file};
+use host::messages::{self, file};
 use host::{Host, HostError};
 use planner::artifacts::Architecture;
 use planner::etcd::restore::{Progress, mark};
 use planner::etcd::{
-    Certificates, Disk, Facts, MachineId, MemberId, Owner, Settings, Unit, Version,
+    Certificates, Disk, Facts, MachineId, MemberId, Owner, Settings, StartSettings, Unit, Version,
 };
+use planner::launch::Launched;
 use planner::pki::{Found, Seen};
 use sha256::Sha256;
 use time::OffsetDateTime;
 
 use self::consumers::Consumers;
 use self::failure::{last_exit, runs_with_data};
-use self::host_facts::{disks, is_gone, marks, pairs, read_journal, request, work};
+use self::host_facts::{disks, is_gone, marks, pairs, read_journal, work};
+use self::launch::{judge_unit, launched, mislabeled, read_facts, running};
 use self::progress::Work;
 use self::volume::identify;
 use super::journal::{HostState, Restoring};
-use super::layout::{HostLayout, UnitOnDisk};
+use super::layout::HostLayout;
 use super::perform::certificates::{judge, read_certificate};
 use super::perform::initial::Initial;
 use super::perform::space::copies;
@@ -44,14 +47,12 @@ use crate::drivers::agent_service::Change;
 use crate::drivers::ca_rotation::Rotation;
 use crate::drivers::etcd_client::SERVER;
 use crate::drivers::health::service;
-use crate::drivers::installed_versions::actual;
 use crate::drivers::journal::Journal as _;
 use crate::drivers::services::state;
 use crate::drivers::{Marker, Recorded, SeenHost, record_name};
 
 /// The facts of a host that answered all requests.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct HostObservation {
     pub(super) facts: Facts,
     pub(super) pki: Seen,
@@ -72,9 +73,9 @@ pub struct HostObservation {
     pub(super) age: Duration,
     /// The member has exited several times, the last time within a minute.
     pub(super) is_looping: bool,
-    /// The unit file is missing or differs from the configuration.
-    pub(super) is_unit_edited: bool,
-    /// The unit file matches the configuration, but has the format of an earlier provider version.
+    /// The record and the process of the member.
+    pub(super) launched: Launched<StartSettings>,
+    /// The unit has the configured settings, but an earlier provider version has written it.
     pub(super) is_unit_legacy: bool,
     /// The host has data whose IDs are not in its journal yet.
     pub(super) is_data_unrecorded: bool,
@@ -198,22 +199,14 @@ impl HostObservation {
         self.facts.running
     }
 
-    /// Returns the settings that the member gets at its next start. A unit in the format of an earlier provider version counts as
-    /// current.
-    pub(super) fn on_disk(&self) -> Option<Settings> {
-        let on_disk = self.facts.on_disk?;
-        Some(Settings { is_current: on_disk.is_current || self.is_unit_legacy, ..on_disk })
-    }
-
     /// Returns the member's address if the host no longer has that address.
     pub(super) fn lost_address(&self) -> Option<IpAddr> {
         self.facts.on_disk.filter(|_| self.facts.is_address_gone).map(|it| it.address)
     }
 
-    /// Returns the address on which the running member listens, according to the host's journal.
+    /// Returns the address on which the running member listens.
     pub(super) fn listen_address(&self) -> Option<IpAddr> {
-        let started = self.host_state.started.as_ref()?;
-        (!self.facts.unit.is_down()).then_some(started.address)
+        self.facts.running.map(|it| it.address)
     }
 
     /// Returns true if the last exit of the member was caused by damaged data.
@@ -238,30 +231,29 @@ pub(super) async fn observe(
 ) -> Result<HostObservation, HostError> {
     let claim = &run_config.own.claim;
     let names = [record_name(claim), HostState::name(claim), Consumers::name(claim)];
-    let certificate = |path| read_certificate(host, path);
-    let (facts, ca_rotation, services, records, unit, environment, ca, copy, server, peer) = tokio::try_join!(
-        host.facts(request(layout)),
+    let ((facts, record), ca_rotation, services, records, unit, environment, certificates) = tokio::try_join!(
+        read_facts(host, layout),
         async { run_config.cas().observe(host).await },
         Box::pin(observe_services(host, layout, run_config)),
         async { host.records(&[&names[0], &names[1], &names[2]]).await },
         async { host.read(&layout.unit_path(), 1 << 20).await },
         async { host.read(&layout.environment_path(), 1 << 20).await },
-        certificate(format!("{}/ca.crt", layout.ca())),
-        certificate(layout.certificate("ca")),
-        certificate(layout.certificate(SERVER)),
-        certificate(layout.certificate(PEER)),
+        async {
+            let read = |path| read_certificate(host, path);
+            let [copy, server, peer] = ["ca", SERVER, PEER].map(|it| read(layout.certificate(it)));
+            tokio::try_join!(read(format!("{}/ca.crt", layout.ca())), copy, server, peer)
+        },
     )?;
-    let (renewal, defragmentation) = services;
+    let ((renewal, defragmentation), (ca, copy, server, peer)) = (services, certificates);
     let mut host_state = read_journal(layout, &facts, HostState::of(&records, claim))?;
     let pki = pairs(&facts.keys, [ca, server, peer]);
     let has_copy = matches!((&copy, &pki.ca.certificate), (Found::Is(a), Found::Is(b)) if a == b);
     let is_there = environment.file.is_some_and(|it| it.kind() == file::Kind::Regular);
     let environment = is_there.then_some(&environment.content[..]);
     let read = layout.read_unit(&run_config.desired, &unit.content, environment);
-    let (unit_settings, is_unit_legacy) = judge_unit(read.as_ref(), &facts);
-    // A unit in an earlier format is rewritten without a restart.
-    let on_disk =
-        unit_settings.map(|it| Settings { is_current: it.is_current && !is_unit_legacy, ..it });
+    let launched = launched(record, &facts, read.as_ref(), layout, run_config);
+    let (on_disk, is_unit_legacy) =
+        judge_unit(read.as_ref(), &launched, &facts, layout, run_config);
     let (initial, disks) = (read.map(|it| it.initial).unwrap_or_default(), disks(&facts));
     let seen = facts.units.first();
     let service = service(seen.unwrap_or(&messages::Unit::default()));
@@ -273,8 +265,9 @@ pub(super) async fn observe(
     let runs_version = seen.and_then(|it| it.version.parse::<Version>().ok());
     let unit = seen.map_or(Unit::Absent, state);
     let has_data = facts.files[0].kind() != file::Kind::Absent;
-    let runs = host_state.started.as_ref().map(|it| it.address).filter(|_| !unit.is_down());
-    let specs = run_config.leaves(layout, runs, &ca_rotation).unwrap_or_default();
+    let running = (!unit.is_down()).then(|| running(&launched, layout, run_config, runs_version));
+    let specs =
+        run_config.leaves(layout, running.map(|it| it.address), &ca_rotation).unwrap_or_default();
     let recorded = Recorded::of(&records, &run_config.own.claim);
     let owner = run_config.own.owner(&recorded);
     let is_bare = owner == Owner::Unowned && unit == Unit::Absent;
@@ -295,9 +288,7 @@ pub(super) async fn observe(
         reported: host_state.reported,
         on_disk,
         is_address_gone: on_disk.is_some_and(|it| is_gone(it.address, &facts.addresses)),
-        running: (!unit.is_down())
-            .then(|| running(&host_state, layout, run_config, runs_version))
-            .flatten(),
+        running,
         certificates: if ca_rotation.is_synced && (has_copy || 0 < ca_rotation.ring.revision) {
             renewal.judge(judge(&pki, &specs), Certificates::Due)
         } else {
@@ -313,10 +304,10 @@ pub(super) async fn observe(
     Ok(HostObservation {
         age: service.age,
         is_looping: service.keeps_exiting(&service),
-        is_unit_edited: unit_settings.is_none_or(|it| !it.is_spec(run_config.desired.version)),
         is_unit_legacy,
         is_data_unrecorded,
-        mislabeled: mislabeled(&host_state, runs_version),
+        mislabeled: mislabeled(&launched, runs_version),
+        launched,
         pin_drift,
         marker: Marker::of(&records, &run_config.own.claim),
         facts: facts_of,
@@ -348,37 +339,4 @@ async fn observe_services(
         (run_config.renewal(layout), run_config.defragmentation(layout));
     let hosts = &run_config.hosts;
     tokio::try_join!(renewal.observe(host, hosts), defragmentation.observe(host, hosts))
-}
-
-/// Returns the version that the process reports and the one that the journal has for it, if they differ.
-fn mislabeled(host_state: &HostState, runs: Option<Version>) -> Option<(Version, Version)> {
-    let started = host_state.started.as_ref()?.version.parse().ok()?;
-    runs.filter(|it| *it != started).zip(Some(started))
-}
-
-/// Returns the settings that the unit starts, with the version that its binary reports. The flag is true if the unit differs from the
-/// configuration only by having the format of an earlier provider version.
-fn judge_unit(read: Option<&UnitOnDisk>, facts: &FactsReply) -> (Option<Settings>, bool) {
-    let Some(read) = read else { return (None, false) };
-    let installed = read.settings.version.to_string();
-    let settings = read.settings.with_actual(actual(&facts.projects, &installed, "etcd"));
-    (Some(settings), read.is_legacy && settings.is_current)
-}
-
-/// Returns the settings of the running process: those in the journal, with the version that its binary reports, if known. A process that
-/// the journal does not mention counts as outdated.
-fn running(
-    host_state: &HostState,
-    layout: &HostLayout,
-    run_config: &RunConfig,
-    actual: Option<Version>,
-) -> Option<Settings> {
-    let Some(started) = &host_state.started else {
-        let version = actual.unwrap_or(run_config.desired.version);
-        let address = layout.placement.address;
-        return Some(Settings { version, address, is_current: false });
-    };
-    let version = started.version.parse().ok()?;
-    let is_current = started.stamp == layout.stamp(&run_config.desired, version);
-    Some(Settings { version, address: started.address, is_current }.with_actual(actual))
 }

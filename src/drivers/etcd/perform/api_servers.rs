@@ -1,4 +1,4 @@
-//! Observation and restart of the API servers that use the cluster, before a step takes down a serving member.
+//! Observation, trial and restart of the API servers that use the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,11 +6,12 @@ use std::time::Duration;
 use host::HostError;
 use planner::Next;
 use planner::etcd::{ApiServer, ControlPlane, Observed, Refusal, needs_api_servers};
+use planner::trial::{Check, Outcomes};
 use tokio::time::sleep;
 
-use crate::drivers::control_plane::{observe_api_server, restart_api_server};
+use crate::drivers::control_plane::{observe_api_server, restart_api_server, try_api_server};
 use crate::drivers::etcd::{Consumer, EtcdCluster};
-use crate::engine::{FleetKey, World as _, chain};
+use crate::engine::{Failures, FleetKey, World as _, chain};
 
 /// The number of further observations before a removal is refused. After a change of etcd, an API server may be unready for a moment,
 /// and a proxy needs a few seconds to check a new member.
@@ -34,6 +35,31 @@ impl EtcdCluster<'_> {
             sleep(RETRY_DELAY).await;
             observed.control_planes = self.control_planes().await;
         }
+    }
+
+    /// Has each running API server that uses the cluster make a write. One whose host does not answer is left out, because no change of
+    /// etcd causes that.
+    pub(crate) async fn try_api_servers(&self) -> Outcomes {
+        let mut outcomes = Outcomes::new();
+        for (id, consumer) in self.recorded_consumers() {
+            let Some(fleet) = (self.connector.0)(&consumer) else { continue };
+            // No change is due on these hosts, so the apply does not warn of a silent one.
+            let fleet = fleet.reporting_to(Failures::default());
+            let unreachable = self.unreachable_nodes.get(&id);
+            let nodes =
+                consumer.hosts.keys().filter(|it| unreachable.is_none_or(|all| !all.contains(*it)));
+            let nodes: BTreeSet<FleetKey> = nodes.map(FleetKey::from).collect();
+            let (name, cluster) = (&consumer.name, &self.run_config.own.id);
+            let answers = fleet.observe_some(&nodes, async |_, host| {
+                Box::pin(try_api_server(&host, name, cluster)).await
+            });
+            for (node, answer) in answers.await {
+                let check =
+                    Check::ClientWrite { control_plane: name.clone(), node: node.to_string() };
+                outcomes.extend(answer.ok().flatten().map(|outcome| (check, outcome)));
+            }
+        }
+        outcomes
     }
 
     /// Restarts one API server gracefully, and waits until it serves.

@@ -70,7 +70,7 @@ impl EtcdCluster<'_> {
         let members = Self::listed(&list, Some(&layout));
         let initial = Initial::new(&self.run_config.desired, &self.token(), &members, false);
         self.write_units(&keys, on_disk.version, Some(initial)).await?;
-        self.start(&keys, Action::Start, Some(on_disk.version)).await?;
+        self.start(&keys, Action::Start).await?;
         self.await_learner(&FleetKey::current(name), member).await
     }
 

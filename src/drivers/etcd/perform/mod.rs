@@ -15,6 +15,7 @@ mod start_stop;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clients::etcd::{AlarmType, Members};
+use formats::service::DefinitionError;
 use host::messages::service_request::Action;
 use host::{HostError, Locked};
 use planner::etcd::{MemberId, Name, PeerUrl, Step, Token, Version};
@@ -27,7 +28,7 @@ use super::layout::{HostLayout, USER};
 use super::observe::members::request_error;
 use crate::drivers::journal::Journal as _;
 use crate::drivers::services::{UNITS, write_unit};
-use crate::drivers::write_record;
+use crate::drivers::{launches, write_record};
 use crate::engine::{FleetKey, most_severe};
 
 impl EtcdCluster<'_> {
@@ -50,11 +51,11 @@ impl EtcdCluster<'_> {
             Step::RecordFormed { hosts } => self.record_formed(&Self::keys(hosts)).await,
             Step::Start { hosts } => {
                 let keys = self.present_keys(hosts);
-                self.run(&keys, Action::Start).await
+                self.start(&keys, Action::Start).await
             }
             Step::CorrectOwner { hosts } => self.correct_owner(&self.present_keys(hosts)).await,
             Step::Restart { host } => {
-                self.run(&BTreeSet::from([FleetKey::current(host)]), Action::Restart).await
+                self.start(&BTreeSet::from([FleetKey::current(host)]), Action::Restart).await
             }
             Step::Reconfigure { host, version } => self.reconfigure(host, *version).await,
             Step::AddLearner { host, peer_url } => self.add_learner(host, peer_url).await,
@@ -277,21 +278,22 @@ impl EtcdCluster<'_> {
                 }
                 None => retained,
             };
-            let files = layout.unit_files(desired, version, initial);
-            let [environment, unit] = files.map_err(|err| HostError::Failed {
+            let failed = |error: DefinitionError| HostError::Failed {
                 host: host.name().clone(),
                 call: format!("write {}", layout.unit()),
-                reason: err.to_string(),
-            })?;
+                reason: error.to_string(),
+            };
+            let files = layout.unit_files(desired, version, initial).map_err(failed)?;
+            let launch = layout.launch(desired, version, &files).map_err(failed)?;
+            if let Some(observation) = observations.get(&key) {
+                launches::put(&host, &layout.unit(), &observation.launched.before_write(launch))
+                    .await?;
+            }
+            let [environment, unit] = files;
             host.put(environment).await?;
             write_unit(&host, unit).await
         });
         most_severe(done.await).map(drop)
-    }
-
-    /// Starts or restarts the members with the unit files that are on their hosts.
-    async fn run(&mut self, keys: &BTreeSet<FleetKey>, action: Action) -> Result<(), HostError> {
-        self.start(keys, action, None).await
     }
 
     async fn bootstrap(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
@@ -306,7 +308,7 @@ impl EtcdCluster<'_> {
             journal.reported = Some(layout.placement.address);
         })
         .await?;
-        self.run(keys, Action::Start).await
+        self.start(keys, Action::Start).await
     }
 
     async fn record_formed(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {

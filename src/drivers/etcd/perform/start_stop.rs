@@ -1,6 +1,6 @@
 //! Starting and stopping of several members, in an order in which no member waits for another until it times out.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clients::etcd::health;
@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use crate::drivers::etcd::layout::USER;
 use crate::drivers::etcd::{EtcdCluster, HostObservation};
+use crate::drivers::launches;
 use crate::engine::{FleetKey, most_severe, poll_until};
 
 /// Maximum wait for a started member to answer. A starting member asks each peer for the hash of its data, and waits 7 s for each peer
@@ -19,13 +20,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
 
 impl EtcdCluster<'_> {
-    /// Starts or restarts the members, then records their settings in the journal. An interruption in between causes an extra restart,
-    /// never a missed one.
+    /// Starts or restarts the members with the units that are on their hosts.
     pub(crate) async fn start(
         &mut self,
         keys: &BTreeSet<FleetKey>,
         action: Action,
-        version: Option<Version>,
     ) -> Result<(), HostError> {
         let (layouts, desired) = (&self.layouts, &self.run_config.desired);
         let has_data =
@@ -42,6 +41,7 @@ impl EtcdCluster<'_> {
             let started = self.fleet.some(batch, async |key, host| {
                 let layout = &layouts[&key];
                 host.service(action, &layout.unit()).await?;
+                launches::note_start(&host, &layout.unit()).await?;
                 if !is_last {
                     until_it_answers(&host, &layout.metrics(desired)).await;
                 }
@@ -53,26 +53,8 @@ impl EtcdCluster<'_> {
         // A start whose reply was lost may have succeeded, so the member gets time to become ready even after an error.
         self.round.started(keys);
         done?;
-        let desired = self.run_config.desired.clone();
-        let on_disk: BTreeMap<Name, _> = self
-            .observations
-            .iter()
-            .filter(|(key, _)| keys.contains(*key))
-            .filter_map(|(key, it)| Some((self.layouts[key].name.clone(), it.on_disk()?)))
-            .collect();
-        self.edit_journals(keys, |layout, host_state| {
-            let before = on_disk.get(&layout.name);
-            // A unit that was just written matches the configuration. A unit that was found on the host may not.
-            let (version, is_spec) = match version {
-                Some(version) => (Some(version), true),
-                None => (before.map(|it| it.version), before.is_some_and(|it| it.is_current)),
-            };
-            host_state.started = None;
-            if let Some(version) = version.filter(|_| is_spec) {
-                host_state.start(layout, version, layout.stamp(&desired, version));
-            }
-        })
-        .await
+        // The journals learn on which disks the members have started.
+        self.edit_journals(keys, |_, _| ()).await
     }
 
     /// Restarts a member with the configured settings.
@@ -82,15 +64,17 @@ impl EtcdCluster<'_> {
         version: Version,
     ) -> Result<(), HostError> {
         let keys = BTreeSet::from([FleetKey::current(name)]);
+        let key = FleetKey::current(name);
+        let serves = self.round.answers.get(&key).is_some_and(|it| it.serves);
+        if let Some(observation) = self.observations.get(&key)
+            && serves
+            && !self.to_undo.contains(&key)
+        {
+            let layout = &self.layouts[&key];
+            launches::require_effect(&layout.host, &layout.unit(), &observation.launched)?;
+        }
         self.write_units(&keys, version, None).await?;
-        // If the restart is interrupted and the edit is then reverted, the old stamp would hide that the member has the new settings.
-        self.edit_journals(&keys, |_, host_state| {
-            if let Some(started) = &mut host_state.started {
-                started.stamp.clear();
-            }
-        })
-        .await?;
-        self.start(&keys, Action::Restart, Some(version)).await
+        self.start(&keys, Action::Restart).await
     }
 
     /// Restores the ownership of the data directories to the `etcd` user.

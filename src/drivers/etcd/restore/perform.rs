@@ -212,11 +212,10 @@ impl Restore<'_, '_> {
                 (journal.cluster, journal.is_formed) = (Some(cluster.0), true);
                 journal.member = members.get(&layout.name).map(|it| it.0);
                 journal.voters.clone_from(&voters);
-                (journal.reported, journal.started) = (Some(layout.placement.address), None);
+                journal.reported = Some(layout.placement.address);
             })
             .await?;
-        let version = self.cluster.run_config.desired.version;
-        self.cluster.start(keys, Action::Start, Some(version)).await
+        self.cluster.start(keys, Action::Start).await
     }
 
     async fn finish(

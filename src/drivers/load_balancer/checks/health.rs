@@ -9,13 +9,14 @@ use formats::balancer::Report;
 use host::messages::{FactsRequest, Unit};
 use host::{Host, HostError};
 use planner::health::Evidence;
-use planner::health::{Activity, Advisory, Fault, Health, Peer, Problem};
+use planner::health::{Activity, Advisory, Fault, Health, Peer, Problem, Unusable};
 use planner::load_balancer::{Engine, Files, fault, proxy_units};
 use planner::name::{ClusterName, Name};
 use tokio::time::{Instant, timeout_at};
 
 use super::holders;
 use super::reachability::blocked_address;
+use super::status::{self, NodeReport};
 use crate::drivers::health::{HostChecks, Services, check_hosts, retry_until};
 use crate::drivers::load_balancer::LOG_LINES;
 use crate::drivers::load_balancer::layout::{engine_units, hook_unit, keepalived_unit};
@@ -30,6 +31,8 @@ struct Node {
     problems: Vec<Problem>,
     pending_restarts: Vec<Problem>,
     proxy_unit: String,
+    /// True if the proxy answers.
+    serves: bool,
     /// The backends as the proxy sees them. Empty if it does not answer.
     backends: BTreeMap<String, Server>,
     /// The virtual IP in the node's own record, which may be outdated.
@@ -47,8 +50,12 @@ pub(crate) fn units(name: &ClusterName) -> Vec<String> {
 }
 
 /// Checks the services of each node, the backends as each proxy sees them, and the holder of the virtual IP.
-pub(crate) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Health {
-    let HostChecks { results: nodes, records, mut health } =
+pub(crate) async fn check(
+    fleet: &Fleet,
+    name: &ClusterName,
+    by: Instant,
+) -> (Health, status::Report) {
+    let HostChecks { results: nodes, records, answered, mut health } =
         check_hosts(fleet, name.as_str(), by, async |key, host, applied| {
             let is_local = fleet.is_local(&FleetKey::current(&key));
             check_node(&key, &host, &applied, name, is_local, &fleet.silent_addresses()).await
@@ -64,6 +71,7 @@ pub(crate) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Hea
         health.topology.reached.extend(up().map(|it| it.endpoint.ip()));
     }
     let virtual_ip = holders::current_virtual_ip(&records.values().collect::<Vec<_>>());
+    let mut holder = None;
     if let Some(address) = virtual_ip
         && let Ok(found) = timeout_at(by, holders::check(fleet, &health, name, address)).await
     {
@@ -71,6 +79,7 @@ pub(crate) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Hea
             health.topology.working.clear();
         }
         health.problems.extend(found.problems);
+        holder = found.holders.last().cloned();
         let advice = timeout_at(by, reach_holder(fleet, &nodes, address, &found.holders)).await;
         health.advisories.extend(advice.ok().flatten());
     }
@@ -91,7 +100,25 @@ pub(crate) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Hea
         health.problems.extend(faults.map(|it| Problem::new(key.as_str(), &node.proxy_unit, it)));
     }
     health.tolerated_failures = reliable.min(backends).saturating_sub(1);
-    health
+    let report = report(&nodes, &health, &answered, holder);
+    (health, report)
+}
+
+fn report(
+    nodes: &BTreeMap<Name, Node>,
+    health: &Health,
+    answered: &BTreeSet<String>,
+    holder: Option<String>,
+) -> status::Report {
+    let node_report = |(key, checked): (&String, &Result<(), Unusable>)| {
+        let serves = nodes.iter().any(|(name, node)| name.as_str() == key && node.serves);
+        let (is_reachable, trouble) = (answered.contains(key), checked.clone().err());
+        (FleetKey::from(key), NodeReport { is_reachable, serves, trouble })
+    };
+    let serving = nodes.iter().filter(|(_, node)| node.serves);
+    let witness = serving.min_by_key(|(name, _)| Some(name.as_str()) != holder.as_deref());
+    let backends = witness.map(|(_, node)| node.backends.clone()).unwrap_or_default();
+    status::Report { holder, nodes: health.hosts.iter().map(node_report).collect(), backends }
 }
 
 /// Returns advice if the only holder of `address` serves, but cannot be reached there.
@@ -167,6 +194,7 @@ async fn check_node(
         problems.extend(log.is_some().then_some(Problem { log, ..problem }));
     }
     problems.splice(0..0, proxy.problems);
+    let serves = proxy.answer.is_some();
     let backends = proxy.answer.map(|it| it.servers).unwrap_or_default();
     let problem = |unit: &str, path| Problem::new(key.as_str(), unit, Fault::MissingProgram(path));
     let missing: Vec<_> = [
@@ -192,6 +220,7 @@ async fn check_node(
         problems,
         pending_restarts,
         proxy_unit,
+        serves,
         backends,
         virtual_ip,
         port: applied.port,

@@ -1,7 +1,9 @@
 //! Observation of a single node.
 
 mod bindings;
+mod files;
 pub(super) mod host_facts;
+pub(super) mod launch;
 pub(super) mod programs;
 pub(super) mod proxy_status;
 
@@ -10,26 +12,26 @@ use std::net::IpAddr;
 
 use clients::haproxy::Status;
 use formats::balancer::Peers;
-use host::messages::{self, FactsRequest, file};
+use host::messages::{self, FactsRequest};
 use host::{File, Host, HostError};
 use planner::health::Finding;
 use planner::host::{MachineId, Owner};
+use planner::launch::Launched;
 use planner::load_balancer::{
     Backend, Desired, Facts, FileState, Keepalived, Process, Reason, Running, is_other_router,
     vrrp_interface,
 };
-use sha256::Sha256;
 
-use self::host_facts::{HostFacts, State, request, versions};
+use self::files::{by_path, edited, file_state, on_disk, with_edited_config};
+use self::host_facts::{HostFacts, State, versions};
+use self::launch::Records;
 use self::proxy_status::answer;
-use super::layout::{HostLayout, Wanted};
+use super::layout::{HostLayout, StartSettings, Wanted};
 use super::perform::peers;
 use super::run_config::RunConfig;
 use crate::drivers::agent_service::needrestart;
 use crate::drivers::records::{LoadBalancerRecord, RecordType as _};
-use crate::drivers::{
-    Marker, Recorded, Running as Service, SeenHost, agent_service, record_name, stamp_path,
-};
+use crate::drivers::{Marker, Recorded, Running as Service, SeenHost, record_name, stamp_path};
 use crate::engine::FleetKey;
 
 /// The observed state of a node that answered every request.
@@ -57,6 +59,10 @@ pub struct HostObservation {
     /// The IP addresses of the host.
     pub(super) addresses: Vec<messages::Address>,
     pub(super) edited: Vec<String>,
+    /// The record and the process of the proxy and of keepalived, by their units.
+    pub(super) launched: BTreeMap<String, Launched<StartSettings>>,
+    /// The units whose processes may have loaded a configuration that is about to be replaced, although they seem to be current.
+    pub(super) with_edited_config: Vec<String>,
     /// The settings with which the monitor talks to the other nodes.
     pub(super) peers: Option<Peers>,
     /// True if the monitor is not running.
@@ -110,6 +116,9 @@ impl HostObservation {
             return vec![Finding::not_owned(key, &facts.owner, "the load balancer")];
         }
         let mut found: Vec<_> = self.edited.iter().map(|it| Finding::on(key, it)).collect();
+        let deviations =
+            self.launched.iter().filter_map(|(unit, it)| Some(it.deviation()?.finding(unit)));
+        found.extend(deviations.map(|it| Finding::on(key, it)));
         let units = (layout.proxy_unit(), layout.keepalived_unit());
         match &facts.proxy {
             // The health check reports these.
@@ -175,12 +184,12 @@ pub(super) async fn observe(
     run_config: &RunConfig,
     occasion: Occasion,
 ) -> Result<HostObservation, HostError> {
-    let files = layout.files();
     let name = record_name(&run_config.own.claim);
     let records = async { host.records(&[&name]).await };
     let config = vrrp_config(host, layout, &run_config.desired);
-    let (facts, records, peers, config) =
-        tokio::try_join!(host.facts(request(layout)), records, peers::read(host, files), config)?;
+    let peers = peers::read(host, layout.files());
+    let ((starts, facts), records, peers, config) =
+        tokio::try_join!(Records::read(host, layout), records, peers, config)?;
     let incomplete = |reason: String| HostError::Failed {
         host: layout.host.clone(),
         call: "inspect the load balancer".to_owned(),
@@ -204,16 +213,8 @@ pub(super) async fn observe(
         return Err(incomplete(reason.to_owned()));
     };
     let ca = ca_file(host, &wanted).await?;
-    let all: BTreeMap<String, &messages::File> = facts
-        .files
-        .iter()
-        .chain(&ca)
-        .map(|it| (String::from_utf8_lossy(&it.path).into_owned(), it))
-        .collect();
-    if let Some((path, it)) = all.iter().find(|(_, it)| it.kind() == file::Kind::StateUnknown) {
-        return Err(incomplete(format!("{path}: {}", it.error)));
-    }
-    let host_facts = HostFacts { layout, facts: &facts, files: all };
+    let files = by_path(facts.files.iter().chain(&ca)).map_err(incomplete)?;
+    let host_facts = HostFacts { layout, facts: &facts, files };
     wanted.needrestart = host_facts.has(needrestart::DIRECTORY).then(|| layout.needrestart());
     let (mut proxy, status) = match host_facts.unit(&layout.proxy_unit()) {
         State::Alive => ask(host, layout, &wanted).await,
@@ -221,21 +222,26 @@ pub(super) async fn observe(
         State::Absent => (Process::Absent, None),
     };
     let is_checker_stopped = host_facts.stopped_auxiliary_unit().is_some();
+    let launched = starts.launched(&wanted, &facts);
     if let Process::Running(running) = &mut proxy {
-        if recorded_open_files(host, layout).await? < desired.open_files() {
-            running.restart_reason = Some(Reason::OpenFileLimit);
-        }
-        running.matches_spec &= !is_checker_stopped;
+        let reason = restart_reason(&launched[&layout.proxy_unit()], desired);
+        running.restart_reason = reason.or(running.restart_reason);
+        running.matches_spec &= !is_checker_stopped && !starts.is_reload_due();
     }
     let is_monitor_outdated = wanted.monitor.check(&facts).needs_restart
         && matches!(&proxy, Process::Running(running) if running.matches_spec);
-    let edited = edited(&wanted, &host_facts, is_monitor_outdated, bindings.wrong_source);
+    let mut edited = edited(&wanted, &host_facts, is_monitor_outdated, bindings.wrong_source);
+    if let Some((unit, _)) =
+        launched.iter().find(|(_, it)| it.settings_on_disk().is_none() && edited.is_empty())
+    {
+        edited.push(format!("{unit} was written by an earlier provider version"));
+    }
     let recorded = Recorded::of(&records, &run_config.own.claim);
     let predecessor = host_facts.predecessor(host).await;
-    let good = File { path: files.good(layout.engine()), ..wanted.config.clone() };
+    let good = File { path: layout.files().good(layout.engine()), ..wanted.config.clone() };
     let has = |own: IpAddr| facts.addresses.iter().any(|it| it.address == own.to_string());
     let holds = desired.virtual_ip.as_ref().is_some_and(|it| has(it.address.address()));
-    let keepalived = keepalived(&host_facts, &wanted);
+    let keepalived = keepalived(&host_facts, &wanted, &launched);
     // Until keepalived has loaded the new configuration, it still manages the previous address.
     let applied = recorded.record().and_then(LoadBalancerRecord::of).unwrap_or_default();
     let manages_previous_address =
@@ -262,6 +268,8 @@ pub(super) async fn observe(
         changes_network,
         marker: Marker::of(&records, &run_config.own.claim),
         edited,
+        launched,
+        with_edited_config: with_edited_config(&wanted, &host_facts),
         peers,
         is_checker_stopped,
         is_monitor_outdated,
@@ -316,76 +324,28 @@ pub(super) async fn ask(
     (Process::Running(running), Some(status))
 }
 
-/// Returns the open-file limit that was recorded when the proxy was started, or 0 if there is no record.
-async fn recorded_open_files(host: &Host, layout: &HostLayout) -> Result<u64, HostError> {
-    let note = host.read(&stamp_path(&layout.proxy_unit()), 64).await?;
-    Ok(std::str::from_utf8(&note.content).ok().and_then(|it| it.parse().ok()).unwrap_or_default())
-}
-
-fn file_state(file: &File, all: &BTreeMap<String, &messages::File>) -> FileState {
-    let Some(found) = all.get(&file.path) else { return FileState::Nothing };
-    let digest: [u8; 32] = Sha256::digest(&file.content);
-    match found.kind() {
-        file::Kind::Absent => FileState::Nothing,
-        file::Kind::Regular if *found.digest == digest => FileState::Desired,
-        _ => FileState::Other,
+/// Returns the reason why a reload does not give a running proxy its settings.
+fn restart_reason(proxy: &Launched<StartSettings>, desired: &Desired) -> Option<Reason> {
+    if proxy.settings().is_none_or(|it| it.open_files < desired.open_files()) {
+        return Some(Reason::OpenFileLimit);
     }
-}
-
-/// Returns the state of all files together. `edited` has their differences.
-fn on_disk(wanted: &Wanted, host_facts: &HostFacts<'_>, edited: &[String]) -> FileState {
-    match file_state(&wanted.config, &host_facts.files) {
-        FileState::Desired if !edited.is_empty() => FileState::Other,
-        state => state,
-    }
-}
-
-/// Describes the files and the services of the agent that differ from the desired ones.
-fn edited(
-    wanted: &Wanted,
-    host_facts: &HostFacts<'_>,
-    is_monitor_outdated: bool,
-    wrong_source: Option<IpAddr>,
-) -> Vec<String> {
-    if let Some(address) = wrong_source {
-        return vec![format!(
-            "it connects to other hosts from the virtual IP {address}, which etcd would reject"
-        )];
-    }
-    let all = &host_facts.files;
-    // Earlier provider versions wrote another configuration, and no monitor next to HAProxy.
-    if file_state(&wanted.monitor.unit_file, all) == FileState::Nothing
-        && file_state(&wanted.config, all) == FileState::Other
-    {
-        return vec!["the load balancer has no monitor yet".to_owned()];
-    }
-    let sentence = |it: &File| match file_state(it, all) {
-        FileState::Desired => None,
-        FileState::Nothing => Some(format!("{} is missing", it.path)),
-        // The file also names the host's network interface, so it may differ without any edit.
-        FileState::Other => {
-            Some(format!("{} does not match the configuration or the host's network", it.path))
-        }
-    };
-    let mut found: Vec<_> = wanted.files().filter_map(sentence).collect();
-    for service in wanted.services() {
-        let is_outdated = is_monitor_outdated && service.unit == wanted.monitor.unit;
-        if is_outdated || !service.check(host_facts.facts).is_written {
-            found.push(agent_service::drift(&service.unit, true));
-        }
-    }
-    if !host_facts.has(&wanted.monitor.program) {
-        found.push(format!("{} is missing", wanted.monitor.program));
-    }
-    found
+    proxy.deviation().map(|_| Reason::EditedUnit)
 }
 
 /// Returns the state of keepalived. It counts as current only if the `on_change` unit is also in its desired state.
-fn keepalived(host_facts: &HostFacts<'_>, wanted: &Wanted) -> Keepalived {
+fn keepalived(
+    host_facts: &HostFacts<'_>,
+    wanted: &Wanted,
+    launched: &BTreeMap<String, Launched<StartSettings>>,
+) -> Keepalived {
+    let deviation =
+        launched.get(&host_facts.layout.keepalived_unit()).and_then(Launched::deviation);
     let found =
         Service::of(host_facts.facts, &host_facts.layout.keepalived_unit(), &wanted.stamp());
     let hook = if wanted.hook.is_some() { State::Alive } else { State::Absent };
-    let is_current = found.is_current && host_facts.unit(&host_facts.layout.hook_unit()) == hook;
+    let is_current = found.is_current
+        && deviation.is_none()
+        && host_facts.unit(&host_facts.layout.hook_unit()) == hook;
     // An earlier run may have removed the unit, and been killed before it removed the other files.
     let layout = host_facts.layout;
     let has_files = host_facts.has(&layout.files().vrrp())

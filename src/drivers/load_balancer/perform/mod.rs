@@ -23,7 +23,9 @@ use super::checks::confinement;
 use super::checks::conflicts::ADDRESS_PROBE_TIME;
 use super::layout::HostLayout;
 use super::observe::HostObservation;
-use crate::drivers::services::{UNITS, write_unit};
+use crate::drivers::launches;
+use crate::drivers::load_balancer::observe::launch::RELOAD_IS_DUE;
+use crate::drivers::services::{UNITS, put_stamp, write_unit};
 use crate::drivers::{
     Act, record_name, remove_own_files, remove_service, run_service, write_record,
 };
@@ -279,6 +281,12 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
         // After a reboot, this node would run VRRP on the new network, where it cannot hear a holder that has not moved yet.
         host.service(Action::Disable, &it.layout.keepalived_unit()).await?;
     }
+    for (unit, launched) in &it.observation.launched {
+        launches::put(host, unit, &launched.before_write(wanted.launches[unit].clone())).await?;
+    }
+    for unit in &it.observation.with_edited_config {
+        put_stamp(host, unit, RELOAD_IS_DUE).await?;
+    }
     host.make_directory(UNITS, 0o755, ("", ""), true).await?;
     for file in wanted.files() {
         if wanted.units.iter().any(|unit| unit.path == file.path) {
@@ -360,7 +368,12 @@ async fn run_keepalived(it: &LockedNode, act: Act) -> Result<(), HostError> {
     } else if it.observation.has_hook {
         remove_service(&it.host, &hook).await?;
     }
-    run_service(&it.host, &it.layout.keepalived_unit(), act, &wanted.stamp()).await
+    let unit = it.layout.keepalived_unit();
+    // A reload keeps the command line.
+    let deviates = it.observation.launched.get(&unit).is_some_and(|it| it.deviation().is_some());
+    let act = if deviates { Act::Restart } else { act };
+    run_service(&it.host, &unit, act, &wanted.stamp()).await?;
+    if act == Act::Reload { Ok(()) } else { launches::note_start(&it.host, &unit).await }
 }
 
 async fn stop_keepalived(node: LockedNode) -> Result<(), HostError> {

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use host::messages::service_request::Action;
-use host::{File, HostError, Locked};
-use planner::load_balancer::{Desired, Engine, FileState, Process, Running};
+use host::{HostError, Locked};
+use planner::load_balancer::{Desired, Engine, Process, Running};
 
 use super::LockedNode;
 use crate::drivers::load_balancer::observe::ask;
 use crate::drivers::load_balancer::observe::proxy_status::answer;
-use crate::drivers::{remove_service, stamp_path};
+use crate::drivers::{launches, remove_service, stamp_path};
 use crate::engine::poll;
 
 /// The time to wait for a proxy to become ready. It normally takes under a second, but a backend check can delay the first response.
@@ -42,12 +42,12 @@ pub(crate) async fn install(
 pub(crate) async fn act(it: &LockedNode, engine: Engine, action: Action) -> Result<(), HostError> {
     service(it, engine, action).await?;
     let is_specified = engine == it.layout.engine();
-    // The limit comes from the unit file, so record it only if that file is current.
-    if is_specified
-        && action != Action::Reload
-        && it.observation.facts.on_disk == FileState::Desired
-    {
-        record_open_files(it).await?;
+    if is_specified {
+        let unit = it.layout.proxy_unit();
+        if action != Action::Reload {
+            launches::note_start(&it.host, &unit).await?;
+        }
+        it.host.remove(&stamp_path(&unit), false).await?;
     }
     let is_ready = async || {
         if is_specified {
@@ -70,16 +70,6 @@ async fn runs_spec(it: &LockedNode) -> bool {
 pub(crate) fn has_spec(running: &Running, desired: &Desired) -> bool {
     let all = running.backends.iter().map(|(name, it)| (name, &it.endpoint));
     running.matches_spec && all.eq(desired.backends.iter())
-}
-
-/// Records the proxy's open-file limit. Call this after the start, so that a crash causes an extra restart rather than a missed one.
-async fn record_open_files(it: &LockedNode) -> Result<(), HostError> {
-    let path = stamp_path(&it.layout.proxy_unit());
-    if let Some((directory, _)) = path.rsplit_once('/') {
-        it.host.make_directory(directory, 0o755, ("", ""), true).await?;
-    }
-    let content = it.desired.open_files().to_string().into_bytes();
-    it.host.put(File { path, content, mode: 0o600, ..File::default() }).await.map(drop)
 }
 
 /// Applies `action` to an engine's units, without checking that the processes then run.

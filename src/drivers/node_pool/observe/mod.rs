@@ -1,12 +1,13 @@
 //! Observation of one host of a node pool.
 
 pub(super) mod kernel;
+pub(super) mod launch;
 pub(super) mod leftovers;
 pub(super) mod records;
 mod resolver;
 
 use host::messages::{FactsReply, FactsRequest, file};
-use host::{File, Host, HostError};
+use host::{File, Host, HostError, HostName};
 use planner::artifacts::Digest;
 use planner::health::{About, Finding};
 use planner::host::{MachineId, Owner};
@@ -14,11 +15,11 @@ use planner::node_pool::api_proxy::UNIT as API_PROXY;
 use planner::node_pool::node::{ENDPOINTS, Node};
 use planner::node_pool::software::Family;
 use planner::node_pool::{
-    ClusterSettings, Cordon, Facts, Files, Health, HostSettings, NodeFacts, Obstacle, Sandbox,
-    paths,
+    Cordon, Facts, Files, Health, HostSettings, NodeFacts, Obstacle, Sandbox, paths,
 };
 use sha256::{Sha256, hex};
 
+use self::launch::{Inputs, NodeLaunches, RESTARTING, STARTED};
 use self::resolver::Resolved;
 use super::backlog::Backlog;
 use super::cluster::ClusterView;
@@ -27,7 +28,7 @@ use super::perform::endpoint::Endpoints;
 use super::perform::registries;
 use super::perform::software::{self, Software};
 use super::{KUBELET, RUNTIME, RunConfig};
-use crate::drivers::{Marker, Running, stamp, stamp_path};
+use crate::drivers::{Marker, Running, stamp_path};
 use crate::engine::FleetKey;
 
 /// A file that exists only with cgroup v2.
@@ -41,11 +42,13 @@ pub struct HostObservation {
     pub facts: Facts,
     /// The SSH host key that the host authenticated with.
     pub host_key: Option<String>,
+    pub(super) host: HostName,
     pub(super) marker: Option<Marker>,
     /// The desired units and configuration files.
     pub(super) files: Vec<File>,
-    /// The digest of the desired settings. Unlike the files, it does not change when the provider corrects them.
-    pub(super) stamp: [u8; 32],
+    pub(super) launches: NodeLaunches,
+    /// The description of a serving process that differs from its launch.
+    deviation: Option<String>,
     pub(super) software: Software,
     pub(super) endpoints: Endpoints,
     pub(super) api_proxy: ApiProxy,
@@ -68,6 +71,9 @@ impl HostObservation {
                 Finding::on(key, "the node's provider ID differs from the configuration")
                     .about(About::Obstacle),
             );
+        }
+        if let Some(deviation) = &self.deviation {
+            return Some(Finding::on(key, deviation));
         }
         let all = [
             (
@@ -119,11 +125,12 @@ pub(super) async fn observe(
     let images: Vec<_> = config.images.values().map(marker).collect();
     let request = request(files_for(false, Family::default()), &images);
     let claim = &config.own.claim;
-    let (reply, records, swaps, kubelet_config) = tokio::try_join!(
+    let (reply, records, swaps, kubelet_config, starts) = tokio::try_join!(
         host.facts(software::request(config, request)),
         records::read(host, config),
         host.read("/proc/swaps", 0),
-        host.read(paths::KUBELET_CONFIG, 0)
+        host.read(paths::KUBELET_CONFIG, 0),
+        launch::read(host)
     )?;
     check_inspected(host, &reply)?;
 
@@ -131,48 +138,42 @@ pub(super) async fn observe(
     let has_resolved = resolved == Resolved::InUse;
     let files = files_for(has_resolved, software::family(&reply));
     let endpoint = cluster.map_or("", |it| &it.settings.endpoint);
-    let stamp_for = |endpoint: &str, has_resolved| {
-        let settings = cluster
-            .map(|it| ClusterSettings { endpoint: endpoint.to_owned(), ..it.settings.clone() });
-        stamp(&to_files(
-            settings.iter().flat_map(|it| config.settings.stamped_files(it, layout, has_resolved)),
-        ))
-    };
-    let stamp = stamp_for(endpoint, has_resolved);
-    let [kubelet, runtime] = [KUBELET, RUNTIME].map(|it| Running::of(&reply, it, &stamp));
+    let [kubelet, runtime] = [KUBELET, RUNTIME].map(|it| Running::of(&reply, it, STARTED));
     let is_new = !exists(&reply, &stamp_path(KUBELET));
-    let is_stamped = |endpoint: &str| {
-        let matches = |flag| Running::of(&reply, KUBELET, &stamp_for(endpoint, flag)).is_current;
-        matches(has_resolved) || resolved == Resolved::Unused && matches(true)
-    };
-    let backlog = backlog(host, &reply).await?;
-    let endpoints = match cluster.filter(|_| !is_new) {
-        Some(it) => {
-            let written = it.node(layout.name.as_str()).annotation(ENDPOINTS);
-            let annotation = backlog.annotations.get(ENDPOINTS).map_or(written, String::as_str);
-            Endpoints::of(host, annotation, endpoint, is_stamped).await?
-        }
-        None => Endpoints::default(),
-    };
-    let state = match is_new {
-        true => Files::Absent,
-        false if endpoints.has_settings => Files::Current,
-        false => Files::Outdated,
-    };
-    let api_proxy = ApiProxy::of(host, &reply, config, cluster.map(|it| &it.settings), layout)?;
-    let needs_rewrite = !is_new
-        && (api_proxy.is_due(state)
-            || state == Files::Current && !files.iter().all(|it| is_written(&reply, it))
-            || !registries::are_current(host, &config.settings).await?);
-    let owner = records::owner(&records, &config.own);
-    let obstacle = match obstacle(&reply, &swaps.content, config, &owner, kubelet) {
-        None if is_new => obstacle_of_new_host(host, &reply, config).await?,
-        found => found,
-    };
+    let (owner, backlog) = (records::owner(&records, &config.own), backlog(host, &reply).await?);
     let trouble = match (runtime.runs, kubelet.runs) {
         (false, _) => Some(format!("{RUNTIME} is not running")),
         (_, false) => Some(format!("{KUBELET} is not running")),
         _ => cluster.and_then(|it| trouble(&reply, it.node(layout.name.as_str()), it)),
+    };
+    let settings = &config.settings;
+    let inputs = cluster.map(|it| Inputs { settings, cluster: &it.settings, layout, resolved });
+    let mut launches = NodeLaunches::new(starts, &reply, inputs);
+    let (mut endpoints, mut has_settings) = (Endpoints::default(), false);
+    if let Some((view, inputs)) = cluster.zip(inputs).filter(|_| !is_new) {
+        let is_applied = owner == Owner::Ours { is_current: true } && backlog.refusals.is_empty();
+        launches.adopt(host, &reply, inputs, is_applied).await?;
+        has_settings = launches.have_settings(inputs) && !is_restarting(&reply);
+        let written = view.node(layout.name.as_str()).annotation(ENDPOINTS);
+        let annotation = backlog.annotations.get(ENDPOINTS).map_or(written, String::as_str);
+        endpoints = Endpoints::of(host, annotation, endpoint, launches.endpoint()).await?;
+    }
+    // A node that does not serve is restarted anyway, and needs no drain for that.
+    let deviation = launches.deviation().filter(|_| trouble.is_none() && has_settings);
+    let state = match is_new {
+        true => Files::Absent,
+        false if has_settings && deviation.is_none() => Files::Current,
+        false => Files::Outdated,
+    };
+    let has_files = launches.are_recorded() && files.iter().all(|it| is_written(&reply, it));
+    let api_proxy = ApiProxy::of(host, &reply, config, cluster.map(|it| &it.settings), layout)?;
+    let needs_rewrite = !is_new
+        && (api_proxy.is_due(state)
+            || state == Files::Current && !has_files
+            || !registries::are_current(host, &config.settings).await?);
+    let obstacle = match obstacle(&reply, &swaps.content, config, &owner, kubelet) {
+        None if is_new => obstacle_of_new_host(host, &reply, config).await?,
+        found => found,
     };
     let software = Software::of(&reply, config, is_new);
     let facts = Facts {
@@ -196,9 +197,11 @@ pub(super) async fn observe(
     Ok(HostObservation {
         facts,
         host_key: host.key().map(str::to_owned),
+        host: host.name().clone(),
         marker: Marker::of(&records, claim),
         files,
-        stamp,
+        launches,
+        deviation,
         software,
         endpoints,
         api_proxy,
@@ -207,6 +210,11 @@ pub(super) async fn observe(
         runtime_runs: runtime.runs,
         restarts: reply.units.first().map_or(0, |it| it.restarts),
     })
+}
+
+fn is_restarting(reply: &FactsReply) -> bool {
+    let stamp = File { path: stamp_path(KUBELET), content: RESTARTING.to_vec(), ..File::default() };
+    is_written(reply, &stamp)
 }
 
 /// Fails if the host could not tell the state of a file.

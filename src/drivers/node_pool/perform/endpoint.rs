@@ -10,17 +10,18 @@ use host::{File, Host, HostError, Locked};
 use planner::control_plane::Endpoint;
 use planner::kubernetes::ConfigMap;
 use planner::node_pool::node::{ENDPOINTS, Node};
-use planner::node_pool::{Files, paths};
+use planner::node_pool::{Files, StartSettings, paths};
 use serde_json::json;
 
 use super::{forget_crashes, write_files};
 use crate::drivers::control_plane::Session;
 use crate::drivers::health::reach_api;
+use crate::drivers::launches;
 use crate::drivers::node_pool::backlog::{NodeWriter, Skipped};
 use crate::drivers::node_pool::cluster::{NODES, nodes};
+use crate::drivers::node_pool::observe::launch::{SERVICES, described_endpoint};
 use crate::drivers::node_pool::writes::{Written, refusal, write};
 use crate::drivers::node_pool::{HostObservation, KUBELET, Pool, RUNTIME, RunConfig};
-use crate::drivers::stamp_path;
 use crate::engine::poll;
 
 /// The time in which a node must reach a new endpoint, and the pause between two attempts.
@@ -38,34 +39,28 @@ const KUBE_PROXY: &str = "/api/v1/namespaces/kube-system/configmaps/kube-proxy";
 pub(crate) struct Endpoints {
     /// The endpoints that it may be using.
     pub(crate) used: BTreeSet<String>,
-    /// True if it has the configured settings, apart from the endpoint.
-    pub(crate) has_settings: bool,
 }
 
 impl Endpoints {
-    /// Finds the endpoints, given the node's annotation. `is_stamped` tells whether the kubelet was started with the configured settings
-    /// and a given endpoint.
+    /// Finds the endpoints, given the node's annotation and the endpoint in the record of the kubelet's launch.
     pub(crate) async fn of(
         host: &Host,
         annotation: &str,
         wanted: &str,
-        is_stamped: impl Fn(&str) -> bool,
+        recorded: Option<&str>,
     ) -> Result<Self, HostError> {
         let mut used: BTreeSet<_> = annotation.split_whitespace().map(str::to_owned).collect();
         // A kubelet can edit its annotations, and these words are replaced in ConfigMaps.
         used.retain(|word| word.parse::<Endpoint>().is_ok());
-        if is_stamped(wanted) || used.iter().any(|endpoint| is_stamped(endpoint)) {
-            return Ok(Self { used, has_settings: true });
-        }
         // Earlier provider versions wrote no annotation, and a restore of etcd may have brought back an old one.
-        let unit = host.read(paths::KUBELET_UNIT, 0).await?.content;
-        let unit = String::from_utf8_lossy(&unit);
-        let described = unit.lines().find_map(|line| line.strip_prefix("Description=kubelet of "));
-        let has_settings = described.is_some_and(is_stamped);
-        if has_settings || used.is_empty() {
-            used.extend(described.map(str::to_owned));
+        match recorded {
+            Some(endpoint) => used.extend((endpoint != wanted).then(|| endpoint.to_owned())),
+            None if used.is_empty() => {
+                used.extend(described_endpoint(&host.read(paths::KUBELET_UNIT, 0).await?.content));
+            }
+            None => {}
         }
-        Ok(Self { used, has_settings })
+        Ok(Self { used })
     }
 
     /// Replaces these endpoints in a JSON or YAML text.
@@ -128,7 +123,7 @@ pub(crate) async fn switch(
     writer.move_join_settings(&seen.endpoints.used, endpoint).await?;
     // A node that awaits a drain keeps its other settings until then.
     if seen.facts.files == Files::Current {
-        write_files(host, &seen.files).await?;
+        write_files(host, seen).await?;
         if seen.api_proxy.is_due(Files::Current) {
             seen.api_proxy.apply(host, false).await?;
         }
@@ -136,7 +131,6 @@ pub(crate) async fn switch(
         if config.settings.runtime.proxy.is_some() {
             host.service(Service::Restart, RUNTIME).await?;
         }
-        host.put(private_file(&stamp_path(KUBELET), seen.stamp.to_vec())).await?;
     }
     let server = format!("https://{endpoint}");
     let mut is_direct = false;
@@ -155,6 +149,10 @@ pub(crate) async fn switch(
         forget_crashes(host, seen).await?;
         host.service(Service::Restart, KUBELET).await?;
     }
+    for unit in SERVICES {
+        let switch = |settings: &mut StartSettings| endpoint.clone_into(&mut settings.endpoint);
+        launches::amend(host, unit, switch).await?;
+    }
     writer.annotate(&[(ENDPOINTS, endpoint)]).await?;
     Ok(writer.skipped)
 }
@@ -165,7 +163,7 @@ pub(crate) async fn update_join_settings(
     old: &BTreeSet<String>,
     new: &str,
 ) -> Written {
-    let old = Endpoints { used: old.clone(), ..Endpoints::default() };
+    let old = Endpoints { used: old.clone() };
     for path in JOIN_SETTINGS {
         for (key, text) in session.get::<ConfigMap>(path).await?.unwrap_or_default().data {
             let replaced = old.replace_in(&text, new);
@@ -228,7 +226,7 @@ mod tests {
 
     #[test]
     fn replaces_only_whole_endpoints() {
-        let old = Endpoints { used: ["api.test:443".to_owned()].into(), has_settings: true };
+        let old = Endpoints { used: ["api.test:443".to_owned()].into() };
         let text =
             "server: https://api.test:443\n[\"api.test:443\", \"x-api.test:443\", api.test:4430 ]";
         assert_eq!(

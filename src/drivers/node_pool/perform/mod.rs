@@ -27,10 +27,12 @@ use sha256::{Sha256, hex};
 
 use self::removal::{clean, ctr};
 use super::backlog::{NodeWriter, Skipped};
+use super::observe::launch::{RESTARTING, SERVICES, STARTED};
 use super::observe::records;
 use super::{HostObservation, KUBELET, Pool, RUNTIME, RunConfig};
 use crate::drivers::control_plane::issue;
-use crate::drivers::{Act, run_service, stamp_path, write_record};
+use crate::drivers::services::put_stamp;
+use crate::drivers::{Act, launches, run_service, write_record};
 use crate::engine::{FleetKey, most_severe};
 
 /// Lifetime of the bootstrap certificate, with which a kubelet requests its own certificate.
@@ -47,6 +49,9 @@ impl Pool<'_> {
             .iter()
             .map(|it| if is_former { FleetKey::former(it) } else { FleetKey::current(it) })
             .collect();
+        if *action == Action::Drain && !self.leaves {
+            self.require_effect(&keys)?;
+        }
         let answers = match (action, &self.cluster) {
             (Action::TakeOwnership | Action::Record, _) => {
                 self.fleet
@@ -116,6 +121,13 @@ impl Pool<'_> {
             _ => return self.change_nodes(*action, nodes).await,
         };
         most_severe(answers).map(drop)
+    }
+
+    /// Refuses to drain a serving node for new settings that a drop-in would defeat.
+    fn require_effect(&self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
+        let nodes = keys.iter().filter_map(|key| self.observations.get(key));
+        let mut serving = nodes.filter(|it| it.facts.health == Health::Serving);
+        serving.try_for_each(|it| it.launches.require_effect(&it.host))
     }
 
     async fn switch(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
@@ -225,7 +237,7 @@ async fn rewrite(
     seen: &HostObservation,
 ) -> Result<(), HostError> {
     if seen.facts.files == Files::Current {
-        write_files(host, &seen.files).await?;
+        write_files(host, seen).await?;
     }
     if seen.api_proxy.is_due(seen.facts.files) {
         seen.api_proxy.apply(host, false).await?;
@@ -241,11 +253,12 @@ pub(super) async fn forget_crashes(host: &Locked, seen: &HostObservation) -> Res
     Ok(())
 }
 
-pub(super) async fn write_files(host: &Locked, files: &[File]) -> Result<(), HostError> {
+pub(super) async fn write_files(host: &Locked, seen: &HostObservation) -> Result<(), HostError> {
+    seen.launches.put(host).await?;
     for directory in [paths::IMAGES, "/etc/sysctl.d"] {
         host.make_directory(directory, 0o755, ("", ""), true).await?;
     }
-    for file in files {
+    for file in &seen.files {
         host.put(file.clone()).await?;
     }
     host.service(Service::ReadUnits, "").await.map(drop)
@@ -284,11 +297,8 @@ async fn start(
         File { path: paths::BOOTSTRAP.to_owned(), content, mode: 0o600, ..File::default() };
 
     registries::write(host, &config.settings).await?;
-    // Invalidate the old stamp. If this restart is interrupted and the change is undone, that stamp would hide the new settings.
     if seen.facts.files == Files::Outdated {
-        let content = b"restarting\n".to_vec();
-        host.put(File { path: stamp_path(KUBELET), content, mode: 0o600, ..File::default() })
-            .await?;
+        put_stamp(host, KUBELET, RESTARTING).await?;
     }
     if host.service(Service::Observe, KUBELET).await?.is_some_and(|it| it.load == "loaded") {
         forget_crashes(host, seen).await?;
@@ -299,7 +309,7 @@ async fn start(
         host.remove(&format!("{}/pki", paths::STATE), true).await?;
     }
     host.remove(paths::KUBECONFIG, false).await?;
-    write_files(host, &seen.files).await?;
+    write_files(host, seen).await?;
     seen.api_proxy.apply(host, true).await?;
     host.put(bootstrap).await?;
     // The kubelet unit has `Wants=containerd.service`, so containerd does not need to be enabled.
@@ -318,6 +328,9 @@ async fn start(
     let (ca, mut writer) =
         (hex(&Sha256::digest(&cluster.ca)), NodeWriter::new(host, session, name, &seen.backlog));
     writer.forget_report(&[(STARTED_WITH, &ca), (ENDPOINTS, &cluster.endpoint)]).await?;
-    run_service(host, KUBELET, Act::Start, &seen.stamp).await?;
+    run_service(host, KUBELET, Act::Start, STARTED).await?;
+    for unit in SERVICES {
+        launches::note_start(host, unit).await?;
+    }
     Ok(writer.skipped)
 }

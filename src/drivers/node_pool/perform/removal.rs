@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::{api_proxy, registries};
 use crate::drivers::node_pool::observe::records;
 use crate::drivers::node_pool::{KUBELET, RUNTIME, RunConfig};
-use crate::drivers::{record_name, remove_service};
+use crate::drivers::{launches, record_name, remove_service};
 
 /// Timeout of a command in seconds, long enough to import a large image archive.
 const COMMAND_TIMEOUT_SECONDS: u32 = 900;
@@ -43,6 +43,7 @@ pub(crate) async fn clean(
     // Remove the registry passwords early, in case a later step fails.
     registries::remove(host).await?;
     release_runtime(host, config, layout).await?;
+    host.remove(&launches::path(RUNTIME), false).await?;
     let state = state_paths(host).await?;
     // Unmount volumes first, or deleting the state directory would delete their data.
     let unmount = async |target: String| run(host, Program::Umount, "", &["--", &target]).await;

@@ -92,6 +92,7 @@ impl Plans for ControlPlane {
             }
             Some(Ok(desired)) => desired,
         };
+        found.extend(super::spec::ranges::check_masks(&desired));
         if prior.is_none() || is_lost {
             found.extend(recovery::check(client, planned, prior, &desired));
         }

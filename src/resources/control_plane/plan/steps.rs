@@ -6,7 +6,7 @@ use planner::Kind;
 use planner::control_plane::{
     Component, Data, Desired, Facts, InCluster, KeysId, Leader, Leaders, Minors, Node, Observed,
     Part, ProxyState, Refusal, Rotation, Route, Settings, Step, StoredBundle, Version,
-    changed_settings, describe_steps, is_sufficient, next, predict, read_at_start, renders_same,
+    changed_settings, describe_steps, is_sufficient, next, predict, renders_same, starts_same,
 };
 use planner::health::About;
 use planner::host::{Certificates, MachineId, Owner, Unit};
@@ -316,9 +316,8 @@ fn set_healthy(facts: &mut Facts, before: (&Desired, &Name), now: (&Desired, &Na
     let generation = before.0.etcd.generation.min(now.0.etcd.generation);
     let equivalent = with_generation(&equivalent, generation).unwrap_or(equivalent);
     for component in Component::ALL {
-        let on_disk = settings(renders_same(*component, before, now, |_, it| it));
-        let running =
-            settings(renders_same(*component, before, (&equivalent, now.1), read_at_start));
+        let on_disk = settings(renders_same(*component, before, now));
+        let running = settings(starts_same(*component, before, (&equivalent, now.1)));
         let part = Part { unit: Unit::Running, on_disk, running };
         *facts.part_mut(*component) = part;
     }
@@ -373,7 +372,5 @@ pub(crate) fn is_alike(before: &Desired, now: &Desired, key: &Name, uses_proxy: 
     let at = now.nodes.get(key);
     let equivalent = now.with_members(members);
     at.is_some_and(|it| uses_proxy || is_sufficient(members, &now.etcd.endpoints, it.address))
-        && Component::ALL
-            .iter()
-            .all(|it| renders_same(*it, (before, key), (&equivalent, key), read_at_start))
+        && Component::ALL.iter().all(|it| starts_same(*it, (before, key), (&equivalent, key)))
 }

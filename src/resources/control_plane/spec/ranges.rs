@@ -1,6 +1,6 @@
 //! Validation of the address ranges that cannot be corrected later. Kubernetes can go from single-stack to dual-stack, but not back.
 
-use planner::control_plane::Cidr;
+use planner::control_plane::{Cidr, Desired, check_node_masks};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 
@@ -21,6 +21,14 @@ pub(crate) fn check_new(planned: &ControlPlaneModel) -> Option<Diagnostic> {
     let title = "The pod range is of another IP family";
     (pods.parse::<Cidr>().ok()?.is_v6() != services.is_v6())
         .then(|| refused(title, Some(Path::root("pod_cidrs")), why))
+}
+
+/// Refuses pod ranges with which no controller manager would work.
+pub(crate) fn check_masks(desired: &Desired) -> Option<Diagnostic> {
+    let error =
+        check_node_masks(&desired.pod_cidrs, &desired.controller_manager.arguments).err()?;
+    let title = "The controller managers would exit with these pod ranges";
+    Some(refused(title, Some(Path::root("pod_cidrs")), &error))
 }
 
 /// Returns an error for each list that does not begin with its previous ranges.

@@ -1,6 +1,6 @@
 //! Tests of the plan-time refusals of address ranges.
 
-use super::refusals::{check, passes};
+use super::refusals::{check, check_change, passes};
 use super::*;
 
 #[tokio::test]
@@ -38,4 +38,17 @@ async fn refuses_new_cluster_without_pod_range_of_its_family() {
     passes(None, edited(v6.clone(), &json!({"pod_cidrs": ["fd00:10:244::/56"]}))).await;
     passes(None, edited(v6.clone(), &json!({"recover_from": "?"}))).await;
     passes(Some(v6.clone()), v6).await;
+}
+
+#[tokio::test]
+async fn checks_appended_range_against_mask_flags() {
+    let with = |flag: &str| json!({"controller_manager": {"extra_args": [flag]}});
+    let dual_stack = json!({
+        "service_cidrs": ["10.96.0.0/12", "fd00::/108"], "pod_cidrs": ["10.244.0.0/16", "fd01::/56"],
+    });
+    let (any_family, ipv4) =
+        (with("--node-cidr-mask-size=24"), with("--node-cidr-mask-size-ipv4=24"));
+    let appended = edited(any_family.clone(), &dual_stack);
+    check_change(any_family.clone(), appended, "pod_cidrs", "--node-cidr-mask-size-ipv4").await;
+    passes(Some(any_family), edited(ipv4, &dual_stack)).await;
 }

@@ -6,7 +6,7 @@ use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
 
 use crate::attributes::etcd_access;
-use crate::drivers::etcd::status;
+use crate::drivers::layer::Layer;
 use crate::lifecycle::host_resource::OnHosts;
 use crate::provider::Client;
 use crate::reports::health::soon;
@@ -25,7 +25,7 @@ pub(crate) async fn preview(
         return None;
     }
     let (access, fleet) = etcd_access::open(&prior.access, &Path::root("access"), client).ok()?;
-    let members = status(&fleet, &access, soon()).await.members;
+    let members = Layer::Etcd(access).read(&fleet, soon()).await.etcd?.members;
     let sizes = members
         .into_iter()
         .filter_map(|(key, member)| Some((member.reported?.db_size, key.to_string())));

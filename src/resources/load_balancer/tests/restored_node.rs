@@ -11,9 +11,9 @@ use tfplugin::api::erase_resource;
 
 use super::{LoadBalancer, OnHosts, balancer, nodes_of};
 use crate::drivers::layer::Layer;
-use crate::drivers::load_balancer::{self, fake::Machines};
+use crate::drivers::load_balancer::fake::Machines;
 use crate::drivers::operation::{Cluster, Operation, perform};
-use crate::engine::record::{FORMAT, Record};
+use crate::engine::record::FORMAT;
 use crate::engine::{ApprovedChanges, Fleet, chain};
 use crate::provider::inventory::Known;
 use crate::reports::explain::run;
@@ -74,9 +74,7 @@ async fn expects_only_virtual_ip_of_current_record() {
 
     let restored = machines.host(HOSTS[1 - holder]);
     assert!(restored.has_address("192.0.2.100".parse().unwrap()));
-    let id = Record::parse(FORMAT, &restored.record(RECORD).unwrap()).unwrap().id;
-    let name = "api".parse().unwrap();
-    let report = load_balancer::status(&fleet, &name, &id, Duration::from_secs(10)).await;
+    let report = layer.read(&fleet, soon()).await.load_balancer.unwrap();
     assert!(report.nodes.values().all(|node| node.serves), "{report:?}");
     assert_eq!(report.holder, None);
 }

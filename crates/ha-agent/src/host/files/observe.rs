@@ -156,6 +156,7 @@ fn seen(handle: &PathHandle, stat: &Stat) -> Seen {
         FileType::Symlink => Kind::Symlink,
         _ => Kind::Other,
     };
+    let nanoseconds = i64::try_from(stat.st_mtime_nsec).unwrap_or_default();
     Seen {
         path: handle.path().bytes().to_vec().into(),
         kind: kind.into(),
@@ -163,6 +164,7 @@ fn seen(handle: &PathHandle, stat: &Stat) -> Seen {
         mode: stat.st_mode & 0o7777,
         user: stat.st_uid,
         group: stat.st_gid,
+        modified: stat.st_mtime.saturating_mul(1_000_000_000).saturating_add(nanoseconds),
         ..Seen::default()
     }
 }

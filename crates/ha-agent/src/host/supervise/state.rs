@@ -73,6 +73,8 @@ pub(crate) struct State {
     pub(crate) main: Option<Process>,
     pub(crate) phase: Phase,
     pub(crate) restarts: u32,
+    /// The times of the last automatic restarts, in seconds since 1970, the oldest first.
+    pub(crate) restart_times: Vec<i64>,
     /// The digest of the unit file when it was last read, or empty if there was no file.
     pub(crate) read: String,
     /// The reason why the service last exited.
@@ -132,7 +134,20 @@ impl State {
         let [id, started, main_id, main_started, restarts] = numbers.each_ref().map(String::as_str);
         let sub = self.phase.words().1;
         let Self { boot, read, why, .. } = self;
-        line_format::render(&[boot, id, started, main_id, main_started, sub, restarts, read, why])
+        let times: Vec<_> = self.restart_times.iter().map(i64::to_string).collect();
+        let times = &times.join(" ");
+        line_format::render(&[
+            boot,
+            id,
+            started,
+            main_id,
+            main_started,
+            sub,
+            restarts,
+            read,
+            why,
+            times,
+        ])
     }
 }
 
@@ -154,8 +169,9 @@ pub(crate) fn units(root: &Root) -> Result<Vec<String>, AgentError> {
 }
 
 fn parse(line: &str) -> Option<State> {
-    let [boot, id, started, main_id, main_started, sub, restarts, read, why] =
-        line_format::parse(line)?;
+    // The first version of the file lacks the last field.
+    let [boot, id, started, main_id, main_started, sub, restarts, read, why, times] =
+        line_format::parse(line).or_else(|| line_format::parse(&format!("{line}\t")))?;
     let process = |id: &str, started: &str| {
         Some(Process { id: id.parse().ok()?, started: started.parse().ok()? })
     };
@@ -165,6 +181,7 @@ fn parse(line: &str) -> Option<State> {
         main: Some(process(&main_id, &main_started)?).filter(|it| it.id > 0),
         phase: *Phase::ALL.iter().find(|it| it.words().1 == sub)?,
         restarts: restarts.parse().ok()?,
+        restart_times: times.split_whitespace().map(|it| it.parse().ok()).collect::<Option<_>>()?,
         read,
         why,
     })
@@ -187,6 +204,7 @@ mod tests {
                 main: (id > 0).then_some(Process { id, started: 8 }),
                 phase: *phase,
                 restarts: 3,
+                restart_times: vec![10, 20, 30],
                 read: String::new(),
                 why: "exit status 1\n\t".to_owned(),
             };
@@ -200,14 +218,29 @@ mod tests {
     }
 
     #[test]
+    fn reads_first_version() {
+        let state = parse("b\t7\t8\t9\t10\trunning\t2\t\texit status 1").unwrap();
+        assert_eq!((state.restarts, state.restart_times), (2, Vec::new()));
+    }
+
+    #[test]
     fn marks_failure_but_not_reboot() {
         let own = Process::own().unwrap();
         let gone = Process { started: own.started + 1, ..own };
         let now = |boot: &str, supervisor, phase| {
             let (boot, read, why) = (boot.to_owned(), String::new(), String::new());
-            State { boot, supervisor, main: None, phase, restarts: 0, read, why }
-                .phase_now()
-                .unwrap()
+            State {
+                boot,
+                supervisor,
+                main: None,
+                phase,
+                restarts: 0,
+                restart_times: Vec::new(),
+                read,
+                why,
+            }
+            .phase_now()
+            .unwrap()
         };
         let boot = boot().unwrap();
         assert_eq!(now(&boot, own, Phase::Running), Phase::Running);

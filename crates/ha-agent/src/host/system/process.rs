@@ -5,6 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use sha256::Sha256;
 
 /// The unit of the times in `/proc/PID/stat` (`USER_HZ`), which is the same on all supported architectures.
 const TICKS_PER_SECOND: u64 = 100;
@@ -78,18 +79,33 @@ pub(crate) fn all() -> impl Iterator<Item = Stat> {
     entries.filter_map(|it| Stat::of(it.file_name().to_str()?.parse().ok()?))
 }
 
-/// Returns the seconds since a process started.
-pub(crate) fn age(id: u32) -> Option<u64> {
+/// Returns the time since a process started.
+pub(crate) fn age(id: u32) -> Option<Duration> {
     let uptime = fs::read_to_string("/proc/uptime").ok()?;
     // The uptime has two decimals, so removing the point converts it to ticks.
     let now: u64 = uptime.split(' ').next()?.replace('.', "").parse().ok()?;
-    Some(now.saturating_sub(Stat::of(id.cast_signed())?.started) / TICKS_PER_SECOND)
+    let ticks = now.saturating_sub(Stat::of(id.cast_signed())?.started);
+    Some(Duration::from_millis(ticks * (1000 / TICKS_PER_SECOND)))
+}
+
+/// Returns true if a process is still systemd, which prepares to execute the program of a service.
+pub(crate) fn is_systemd(id: u32) -> bool {
+    let program = fs::read_link(format!("/proc/{id}/exe")).unwrap_or_default();
+    program.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"systemd"))
 }
 
 /// Returns the arguments of a process without its program. They are empty if there is no such process.
 pub(crate) fn arguments(id: u32) -> Vec<String> {
     let line = fs::read(format!("/proc/{id}/cmdline")).unwrap_or_default();
     String::from_utf8_lossy(&line).split_terminator('\0').skip(1).map(str::to_owned).collect()
+}
+
+/// Returns the name and the SHA-256 of each variable with which a process was started.
+pub(crate) fn environment(id: u32) -> Vec<(String, [u8; 32])> {
+    let block = fs::read(format!("/proc/{id}/environ")).unwrap_or_default();
+    let block = String::from_utf8_lossy(&block);
+    let variables = block.split('\0').filter_map(|it| it.split_once('='));
+    variables.map(|(name, value)| (name.to_owned(), Sha256::digest(value))).collect()
 }
 
 /// Returns the path of a program or library that a process runs, and that was replaced or removed since it started.
@@ -175,6 +191,8 @@ mod tests {
     fn reads_arguments_of_process() {
         assert_eq!(arguments(std::process::id()), std::env::args().skip(1).collect::<Vec<_>>());
         assert_eq!(arguments(0), [""; 0]);
+        let path = ("PATH".to_owned(), Sha256::digest(std::env::var("PATH").unwrap()));
+        assert!(environment(std::process::id()).contains(&path));
     }
 
     #[test]
@@ -187,7 +205,7 @@ mod tests {
                 Stopped::find().of(own).any(|it| it == id) == is_stopped
             })
         };
-        assert!(age(child.id()).unwrap() < 30);
+        assert!(age(child.id()).unwrap().as_secs() < 30);
         kill_process(id, Signal::STOP).unwrap();
         assert!(becomes(true));
         assert_eq!(Stopped::find().of(0).count(), 0);

@@ -1,5 +1,7 @@
 //! Service control: through `systemctl` on hosts with systemd, and through the agent's own supervisor elsewhere.
 
+mod drop_ins;
+mod history;
 mod systemctl;
 
 use std::pin::pin;
@@ -11,6 +13,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+pub(crate) use self::history::restart_times;
 use self::systemctl::{run, systemctl};
 use super::system::process::{self, Stopped};
 use super::system::{mutex, program, selinux};
@@ -33,7 +36,7 @@ const LINES: u32 = 100;
 /// The maximum number of log lines. More would not fit into [`MAX_TEXT`] bytes.
 const MAX_LINES: u32 = 1000;
 const MAX_TEXT: usize = 64 << 10;
-const PROPERTIES: &str = "--property=LoadState,ActiveState,SubState,UnitFileState,MainPID,NRestarts,NeedDaemonReload,FreezerState";
+const PROPERTIES: &str = "--property=LoadState,ActiveState,SubState,UnitFileState,MainPID,NRestarts,NeedDaemonReload,FreezerState,DropInPaths";
 
 /// Returns true if systemd manages the services of this host.
 pub(crate) fn are_systemd(root: &Root) -> bool {
@@ -168,7 +171,7 @@ pub(crate) async fn observe(root: &Root, units: &[String]) -> Result<Vec<Unit>, 
     let inspected = spawn_blocking(move || {
         let stopped = Stopped::find();
         for unit in &mut states {
-            unit.age = process::age(unit.process).unwrap_or_default();
+            unit.age = process::age(unit.process).unwrap_or_default().as_secs();
             unit.frozen |= stopped.of(unit.process).next().is_some();
         }
         states
@@ -236,6 +239,7 @@ fn unit(name: &str, block: &str) -> Unit {
             "NRestarts" => unit.restarts = value.parse().unwrap_or_default(),
             "NeedDaemonReload" => unit.stale = value == "yes",
             "FreezerState" => unit.frozen = value == "frozen",
+            "DropInPaths" => unit.drop_ins = drop_ins::read(value),
             _ => {}
         }
     }

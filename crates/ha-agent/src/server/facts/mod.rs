@@ -14,6 +14,7 @@ use crate::host::facts::{disk, network, programs, system};
 use crate::host::files::path_handle::Root;
 use crate::host::files::{directory, observe, tree_owner};
 use crate::host::system::clock;
+use crate::host::system::process::{self, Stat, Work};
 use crate::host::{pki, units};
 
 /// The maximum number of items in one request. A larger message would delay the client's heartbeats.
@@ -87,11 +88,8 @@ pub(super) async fn observe(
     let mut reply = seen.map_err(AgentError::failed("inspect the host"))??;
     reply.units = units?;
     for unit in &mut reply.units {
-        let work = crate::host::system::process::Work::of(unit.process);
-        (unit.cpu_milliseconds, unit.read_bytes) = (work.cpu_milliseconds, work.read_bytes);
-        unit.arguments = crate::host::system::process::arguments(unit.process);
-        unit.replaced_file =
-            crate::host::system::process::replaced_file(unit.process).unwrap_or_default();
+        describe_process(unit, &reply.boot_id);
+        unit.restart_times = units::restart_times(root, unit).await;
     }
     if are_versions_asked {
         // This runs after the projects were observed, which has cached the versions of most running binaries.
@@ -103,6 +101,22 @@ pub(super) async fn observe(
     reply.systemd = systemd;
     reply.clock = clock::now();
     Ok(reply)
+}
+
+/// Adds the facts about the main process of a unit.
+fn describe_process(unit: &mut Unit, boot: &str) {
+    let id = unit.process;
+    let Some((stat, age)) = Stat::of(id.cast_signed()).zip(process::age(id)) else { return };
+    let work = Work::of(id);
+    (unit.cpu_milliseconds, unit.read_bytes) = (work.cpu_milliseconds, work.read_bytes);
+    unit.replaced_file = process::replaced_file(id).unwrap_or_default();
+    unit.process_id = format!("{boot}/{id}/{}", stat.started);
+    unit.started = clock::now().saturating_sub(age.as_nanos().try_into().unwrap_or(i64::MAX));
+    if !process::is_systemd(id) {
+        unit.arguments = process::arguments(id);
+        let variables = process::environment(id).into_iter();
+        unit.environment = variables.map(|(name, digest)| (name, digest.to_vec().into())).collect();
+    }
 }
 
 fn with_version(unit: Unit) -> Unit {

@@ -78,6 +78,7 @@ async fn run(args: &Supervised, starter: &mut Starter) -> Result<(), AgentError>
         main: None,
         phase: Phase::Before,
         restarts: 0,
+        restart_times: Vec::new(),
         read,
         why: String::new(),
     };
@@ -158,6 +159,9 @@ impl Supervisor<'_> {
                 return Phase::Dead;
             }
             self.state.restarts = self.state.restarts.saturating_add(1);
+            let times = &mut self.state.restart_times;
+            times.push(crate::host::system::clock::seconds());
+            times.drain(..times.len().saturating_sub(formats::service::RECENT_RESTARTS));
             pause = (pause * 2).min(MAX_RETRY_DELAY.max(self.definition.restart_delay));
         }
     }

@@ -240,6 +240,12 @@ impl Arguments {
         self.flags().any(|it| it == flag)
     }
 
+    /// Returns the value of a flag.
+    pub fn value(&self, flag: &str) -> Option<&str> {
+        let is_it = |it: &&String| flag_of(it).is_some_and(|name| name.replace('_', "-") == flag);
+        Some(self.0.iter().find(is_it)?.split_once('=')?.1)
+    }
+
     /// Returns the arguments as the user wrote them.
     pub fn as_slice(&self) -> &[String] {
         &self.0

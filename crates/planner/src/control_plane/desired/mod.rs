@@ -7,6 +7,7 @@ pub(super) mod documents;
 pub(super) mod emulation;
 pub(super) mod extra_args;
 pub(super) mod known_options;
+pub(super) mod node_masks;
 pub(crate) mod oidc_flags;
 pub(super) mod serving_certificates;
 pub(super) mod shared_ca;

@@ -15,8 +15,9 @@ pub const POD_SECURITY: &str = "PodSecurity";
 /// The plugin that admits every request.
 pub const ALWAYS_ADMIT: &str = "AlwaysAdmit";
 
-/// The Pod Security defaults for namespaces without their own labels.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The Pod Security defaults for namespaces without their own labels. Hosts store this type with the settings of an API server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 pub struct PodSecurity {
     /// Level below which pods are refused.
     pub enforce: Option<String>,

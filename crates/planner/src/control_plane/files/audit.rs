@@ -61,27 +61,3 @@ rules:
   verbs: [watch]
 - level: Metadata
 ";
-
-/// The built-in policy of the first release. The stamps of running API servers are digests of this text, so it must not change.
-const RELEASED_POLICY: &str = "\
-apiVersion: audit.k8s.io/v1
-kind: Policy
-omitStages:
-- RequestReceived
-rules:
-- level: None
-  nonResourceURLs:
-  - /healthz
-  - /livez
-  - /readyz
-- level: Metadata
-";
-
-pub(super) fn is_policy_file(path: &str) -> bool {
-    path.rsplit('/').next() == Some(FILE)
-}
-
-/// Returns the built-in policy as the first release wrote it. Returns `None` for any other file or policy.
-pub fn released_audit_policy(path: &str, content: &[u8]) -> Option<&'static [u8]> {
-    (is_policy_file(path) && content == POLICY.as_bytes()).then_some(RELEASED_POLICY.as_bytes())
-}

@@ -5,10 +5,8 @@ use std::fmt::Write as _;
 
 use time::OffsetDateTime;
 
-use super::audit::{is_policy_file, released_audit_policy};
 use super::authorization::ADMINISTRATORS;
 use super::certificates::KUBELET_CLIENT;
-use super::secret_file::{self, is_secret_file};
 use crate::control_plane::desired::Desired;
 use crate::control_plane::desired::value_types::Issuer;
 use crate::pki::Certificate;
@@ -92,16 +90,6 @@ fn component_expression() -> String {
     format!("!(user.username in ['{}'])", COMPONENT_USERS.join("', '"))
 }
 
-/// Returns an authentication configuration as earlier provider versions wrote it, without the rule for the names of components.
-/// Returns `None` for any other file, and for a configuration without that rule.
-pub fn without_component_rule(path: &str, content: &[u8]) -> Option<Vec<u8>> {
-    let text = std::str::from_utf8(content).ok().filter(|_| has_issuers(path))?;
-    let expression = component_expression();
-    let lines =
-        format!("      - expression: \"{expression}\"\n        message: \"{COMPONENT_MESSAGE}\"\n");
-    text.contains(&lines).then(|| text.replace(&lines, "").into_bytes())
-}
-
 /// Returns true if API servers need the authentication configuration. Without the file, anonymous requests are disabled.
 pub(crate) fn is_needed(desired: &Desired) -> bool {
     !desired.anonymous_paths.is_empty() || !desired.jwt.is_empty()
@@ -137,36 +125,16 @@ anonymous:
     text
 }
 
-/// Returns the part of a file that takes effect only at a start. API servers reload serving certificates and the issuers, which come
-/// last in the authentication configuration. For an unedited credentials file, the version stands for the content. The
-/// released audit policy stands for the built-in one, whose corrections wait for the next restart.
-pub fn read_at_start<'a>(path: &str, content: &'a [u8]) -> &'a [u8] {
-    const ISSUERS: &[u8] = b"\njwt:\n";
-    if crate::control_plane::desired::serving_certificates::is_serving_file(path) {
-        return &[];
-    }
-    if is_secret_file(path) {
-        return secret_file::version(content).unwrap_or(content);
-    }
-    if !has_issuers(path) {
-        return released_audit_policy(path, content).unwrap_or(content);
-    }
-    let end = content.windows(ISSUERS.len()).position(|it| it == ISSUERS);
-    end.map_or(content, |it| &content[..=it])
-}
-
-fn has_issuers(path: &str) -> bool {
+/// Returns true if this is the path of the authentication configuration.
+pub fn has_issuers(path: &str) -> bool {
     path.ends_with("/authentication.yaml")
-}
-
-/// Returns true if only part of this file determines the need for a restart, so that its digest does not identify the running settings.
-pub fn is_read_in_part(path: &str) -> bool {
-    is_secret_file(path) || has_issuers(path) || is_policy_file(path)
 }
 
 /// Returns the section of a file that lists the issuers. It is empty for files other than the authentication configuration.
 pub fn issuer_section<'a>(path: &str, content: &'a [u8]) -> &'a [u8] {
-    if has_issuers(path) { &content[read_at_start(path, content).len()..] } else { &[] }
+    const ISSUERS: &[u8] = b"\njwt:\n";
+    let start = content.windows(ISSUERS.len()).position(|it| it == ISSUERS);
+    start.filter(|_| has_issuers(path)).map_or(&[], |it| &content[it + 1..])
 }
 
 impl Jwt {
@@ -276,7 +244,6 @@ impl Rule {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control_plane::SecretFile;
     use crate::control_plane::tests::notation::{jwt, spec};
 
     fn rendered(issuers: Vec<Jwt>, is_open: bool) -> String {
@@ -368,33 +335,19 @@ jwt:
             let file = rendered(vec![Jwt { username, ..jwt("https://a.test") }], true);
             assert_eq!(file.contains(KUBELET_CLIENT), has_rule, "{file}");
             assert!(!file.contains(ADMINISTRATORS), "{file}");
-            let earlier = without_component_rule("/etc/authentication.yaml", file.as_bytes());
-            assert_eq!(earlier.is_some(), has_rule, "{file}");
-            assert!(earlier.is_none_or(|it| it.ends_with(b"may not begin with system:\"\n")));
         }
     }
 
     #[test]
-    fn needs_no_start_for_issuers() {
+    fn finds_section_of_issuers() {
         let path = "/etc/kubernetes-prod/authentication.yaml";
-        let check = |is_open: bool| {
+        for is_open in [true, false] {
             let without = rendered(Vec::new(), is_open);
             let with = rendered(vec![jwt("https://a.test"), jwt("https://b.test")], is_open);
-            assert!(with.starts_with(&without) && without.len() < with.len(), "{with}");
-            assert_eq!(read_at_start(path, with.as_bytes()), without.as_bytes());
-            assert_eq!(read_at_start(path, without.as_bytes()), without.as_bytes());
-            assert_eq!(read_at_start("/etc/other.yaml", with.as_bytes()), with.as_bytes());
-        };
-        check(true);
-        check(false);
-    }
-
-    #[test]
-    fn needs_start_for_edited_credentials() {
-        let path = "/etc/kubernetes-prod/webhook-audit.conf";
-        let file = SecretFile { version: 3, content: Some("kind: Config\n".to_owned()) }.print();
-        assert_eq!(read_at_start(path, file.as_bytes()), b"# Version 3");
-        let edited = file.replace("Config", "config");
-        assert_eq!(read_at_start(path, edited.as_bytes()), edited.as_bytes());
+            let added = with.strip_prefix(&without).unwrap();
+            assert_eq!(issuer_section(path, with.as_bytes()), added.as_bytes());
+            assert_eq!(issuer_section(path, without.as_bytes()), b"");
+            assert_eq!(issuer_section("/etc/other.yaml", with.as_bytes()), b"");
+        }
     }
 }

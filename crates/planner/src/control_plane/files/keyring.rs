@@ -145,15 +145,35 @@ impl Keyring {
         all
     }
 
-    /// Renders the encryption configuration. Its first provider encrypts, and all providers decrypt. Returns `None` if the first key is
-    /// missing.
-    pub(crate) fn encryption(&self, desired: &Desired) -> Option<String> {
-        self.first.as_ref()?;
+    /// Returns the keys that an API server needs, the active key first.
+    fn loaded_keys(&self, desired: &Desired) -> Vec<(u32, &EncryptionKey)> {
         let mut keys = self.keys_with_active_first();
         if !self.rotation.needs_rewrite(desired) {
             // No Secret is encrypted with a key that is older than the active one.
             keys.retain(|(generation, _)| self.rotation.active.encryption_key <= *generation);
         }
+        keys
+    }
+
+    /// Lists the providers of the encryption configuration in their order, by the names that [`Self::fingerprints`] uses.
+    pub(crate) fn encryption_providers(&self, desired: &Desired) -> Vec<String> {
+        let keys = self.loaded_keys(desired);
+        let mut names: Vec<_> = keys.iter().map(|(_, key)| key.fingerprint()).collect();
+        if desired.kms.is_some() {
+            let position = if self.rotation.encrypts_with_kms() { 0 } else { names.len() };
+            names.insert(position, Kms::NAME.to_owned());
+        }
+        if keys.iter().any(|(generation, _)| *generation == 1) {
+            names.extend(self.inherited.iter().map(|it| NamedKey::label(&it.provider, &it.name)));
+        }
+        names
+    }
+
+    /// Renders the encryption configuration. Its first provider encrypts, and all providers decrypt. Returns `None` if the first key is
+    /// missing.
+    pub(crate) fn encryption(&self, desired: &Desired) -> Option<String> {
+        self.first.as_ref()?;
+        let keys = self.loaded_keys(desired);
         let secretbox = secretbox_provider(&keys);
         let kms = desired.kms.as_ref().map(Kms::provider).unwrap_or_default();
         let own =

@@ -11,6 +11,7 @@ pub(super) mod etcd_proxy;
 pub(super) mod keyring;
 pub(super) mod layout;
 pub(super) mod secret_file;
+pub(super) mod start_settings;
 pub(super) mod units;
 
 use std::fmt;
@@ -226,30 +227,6 @@ resources:
         assert_eq!(found[3].content, encryption);
         let secret: Vec<_> = found.iter().map(|it| it.is_secret).collect();
         assert_eq!(secret, [false, false, false, true]);
-    }
-
-    /// A change to these files would restart every API server of an existing control plane.
-    #[test]
-    fn keeps_files_of_released_provider() {
-        macro_rules! released {
-            ($file:literal) => {
-                include_str!(concat!(
-                    "../../../../../tests/fixtures/released/hosts/a/etc/kubernetes-prod/",
-                    $file
-                ))
-            };
-        }
-        let expected = [
-            released!("authentication.yaml"),
-            released!("admission.yaml"),
-            released!("audit-policy.yaml"),
-        ];
-        let found = rendered(Component::ApiServer, |_| ());
-        let stamped = |it: &ConfigFile| {
-            let part = authentication::read_at_start(&it.path, it.content.as_bytes());
-            String::from_utf8(part.to_vec()).unwrap()
-        };
-        assert_eq!(found.iter().take(3).map(stamped).collect::<Vec<_>>(), expected);
     }
 
     #[test]

@@ -54,7 +54,7 @@ pub fn has_version(wanted: &[u8], found: &[u8]) -> bool {
 }
 
 /// Returns the version part of the header line, or `None` if the digest does not match the content.
-pub(crate) fn version(content: &[u8]) -> Option<&[u8]> {
+fn version(content: &[u8]) -> Option<&[u8]> {
     let (first, rest) = std::str::from_utf8(content).ok()?.split_once('\n')?;
     let (version, _) = first.split_once(DIGEST)?;
     (first[version.len()..] == *digest_suffix(rest).trim_end()).then_some(version.as_bytes())

@@ -34,6 +34,7 @@ pub fn service(
     let mut it = Service::new(&name, &description, &at.program(component, version));
     it.arguments = flags(desired, component, placement, at);
     it.arguments.extend(desired.emulation_flag(component, version));
+    it.has_environment_file = true;
     let environment = desired.extras(component).environment.iter();
     it.environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     it.environment.extend(desired.extras(component).secrets.variable());

@@ -31,6 +31,7 @@ pub fn settings(
     let mut wanted = service(desired, component, placement, version, at);
     // Units of earlier provider versions lack these settings, which need no restart.
     wanted.avoids_inherited_proxy = found.avoids_inherited_proxy;
+    wanted.has_environment_file = found.has_environment_file;
     wanted.log_directories.clone_from(&found.log_directories);
     let is_unit = *found == wanted;
     let has_key = keyring.first.is_some() || !desired.needs_key(component);

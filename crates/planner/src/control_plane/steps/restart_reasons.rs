@@ -9,10 +9,11 @@ use crate::Step as _;
 use crate::control_plane::desired::extra_args::Component;
 use crate::control_plane::desired::version::Version;
 use crate::control_plane::desired::{Desired, Spec};
-use crate::control_plane::files::authentication::read_at_start;
+use crate::control_plane::files::etcd_proxy::Route;
 use crate::control_plane::files::files;
 use crate::control_plane::files::keyring::Keyring;
 use crate::control_plane::files::layout::Layout;
+use crate::control_plane::files::start_settings::StartSettings;
 use crate::control_plane::files::units::service;
 use crate::control_plane::observed::{Facts, Observed};
 use crate::control_plane::phases::key_rotation::Rotation;
@@ -83,39 +84,41 @@ const SETTINGS: &[(&str, CopySetting)] = &[
 ];
 
 /// Returns true if two pairs of spec and node render the same unit and files for a component, apart from the version.
-///
-/// `relevant_part` receives a file's path and content, and returns the part to compare.
 pub fn renders_same(
     component: Component,
     before: (&Desired, &Name),
     now: (&Desired, &Name),
-    relevant_part: for<'a> fn(&str, &'a [u8]) -> &'a [u8],
 ) -> bool {
-    let (old_spec, old_key) = before;
-    let (new_spec, new_key) = now;
-    let render = |desired: &Desired, key: &Name| {
+    let version = before.0.version;
+    let render = |(desired, key): (&Desired, &Name)| {
         // The host's root directory is the same for both specs.
         let layout = Layout::new(&desired.name, "").ok()?;
         let placement = *desired.nodes.get(key)?;
-        let unit = service(desired, component, placement, old_spec.version, &layout);
-        let contents: Vec<_> = files(desired, component, placement, &layout, &Keyring::default())
-            .into_iter()
-            .map(|file| {
-                let content = relevant_part(&file.path, file.content.as_bytes()).to_vec();
-                (file.path, content)
-            })
-            .collect();
-        // The KMS settings are in the encryption configuration, which cannot be rendered without the nodes' keys.
-        let kms = if desired.needs_key(component) { desired.kms.clone() } else { None };
-        Some((unit, contents, kms))
+        let unit = service(desired, component, placement, version, &layout);
+        Some((unit, files(desired, component, placement, &layout, &Keyring::default())))
     };
-    let old = render(old_spec, old_key);
-    old.is_some() && old == render(new_spec, new_key)
+    starts_same(component, before, now) && render(before) == render(now)
+}
+
+/// Returns true if a component needs no restart to go from one pair of spec and node to another, apart from the version and the keys.
+pub fn starts_same(
+    component: Component,
+    before: (&Desired, &Name),
+    now: (&Desired, &Name),
+) -> bool {
+    let version = before.0.version;
+    let settings = |(desired, key): (&Desired, &Name)| {
+        let placement = *desired.nodes.get(key)?;
+        Some(StartSettings::new(desired, component, placement, version, &Keyring::default()))
+    };
+    let loses_proxy = component == Component::ApiServer
+        && (before.0.route, now.0.route) == (Route::Proxy, Route::Direct);
+    !loses_proxy && settings(before).is_some() && settings(before) == settings(now)
 }
 
 /// Returns a reason for each changed setting that requires a restart of the component on this node.
 ///
-/// Applies the changes one at a time and compares the rendered results, so settings that the component ignores or reloads are omitted.
+/// Applies the changes one at a time and compares the [`StartSettings`], so settings that the component ignores or reloads are omitted.
 /// So are etcd's members, for which [`describe_steps`] looks at the running API server.
 pub fn changed_settings(
     component: Component,
@@ -129,7 +132,7 @@ pub fn changed_settings(
     let mut reasons = Vec::new();
     for (reason, copy) in SETTINGS {
         let edited = current.edited(|spec| copy(spec, new_spec));
-        if !renders_same(component, (&current, current_key), (&edited, new_key), read_at_start) {
+        if !starts_same(component, (&current, current_key), (&edited, new_key)) {
             reasons.push(*reason);
         }
         current = edited;
@@ -280,8 +283,8 @@ fn is_encryption_changed(desired: &Desired, before: Rotation, now: Rotation) -> 
 mod tests {
     use super::*;
     use crate::Next;
-    use crate::control_plane::next;
-    use crate::control_plane::tests::notation::{jwt, observe, spec, want};
+    use crate::control_plane::tests::notation::{authorizer, jwt, observe, spec, want};
+    use crate::control_plane::{Arguments, Encryption, Extras, PodSecurity, TlsVersion, next};
     use crate::host::Metrics;
 
     fn edited_spec(edit: impl Fn(&mut Spec)) -> Desired {
@@ -326,6 +329,60 @@ mod tests {
             &["`audit_log` changed"],
         );
         check(&want("a", "1.35"), Component::ApiServer, &[]);
+    }
+
+    /// The settings and the rendering are written separately, so this test ties them together.
+    #[test]
+    fn restarts_exactly_for_other_rendering() {
+        fn arguments(component: Component) -> Extras {
+            let arguments = Arguments::new(component, vec!["--v=2".to_owned()]).unwrap();
+            Extras { arguments, ..Extras::default() }
+        }
+        let edits: [fn(&mut Spec); 26] = [
+            |it| it.port = 443,
+            |it| it.etcd.generation = 1,
+            |it| it.etcd_prefix = "/other".parse().unwrap(),
+            |it| it.emulated = Some(33),
+            |it| it.service_cidrs.push("fd00::/108".parse().unwrap()),
+            |it| it.pod_cidrs.push("fd01::/56".parse().unwrap()),
+            |it| it.cluster_domain = "other.test".parse().unwrap(),
+            |it| it.additional_issuers.extend("https://a.test".parse().ok()),
+            |it| it.api_server = arguments(Component::ApiServer),
+            |it| it.scheduler = arguments(Component::Scheduler),
+            |it| it.controller_manager.secrets.version = 2,
+            |it| it.feature_gates.extend([("A".parse().unwrap(), true)]),
+            |it| it.admission.enabled.extend("AlwaysPullImages".parse().ok()),
+            |it| it.admission.enabled.extend("NodeRestriction".parse().ok()),
+            |it| it.admission.disabled.extend("EventRateLimit".parse().ok()),
+            |it| it.admission.pod_security = Some(PodSecurity::default()),
+            |it| it.audit = None,
+            |it| it.encryption = Encryption::None,
+            |it| it.rotations.service_account_key = 2,
+            |it| it.manages_ca ^= true,
+            |it| it.verifies_kubelets ^= true,
+            |it| it.anonymous_paths.clear(),
+            |it| it.authorizers.push(authorizer("policy")),
+            |it| it.tls_min_version = TlsVersion::V13,
+            |it| it.metrics = Metrics::Node,
+            |it| it.service_endpoints.extend("192.0.2.200:6443".parse::<std::net::SocketAddr>()),
+        ];
+        let (before, node) = (want("a", "1.34"), "a".parse::<Name>().unwrap());
+        let render = |desired: &Desired, component| {
+            let (layout, placement) =
+                (Layout::new(&desired.name, "").unwrap(), desired.nodes[&node]);
+            let unit = service(desired, component, placement, desired.version, &layout);
+            (unit, files(desired, component, placement, &layout, &Keyring::default()))
+        };
+        for (number, edit) in edits.into_iter().enumerate() {
+            let now = before.edited(edit);
+            for component in Component::ALL.iter().copied() {
+                assert_eq!(
+                    starts_same(component, (&before, &node), (&now, &node)),
+                    render(&before, component) == render(&now, component),
+                    "edit {number}, {component}"
+                );
+            }
+        }
     }
 
     #[test]

@@ -64,7 +64,7 @@ impl<'a> Builder<'a> {
             let cause = match &problem.fault {
                 Fault::Unreached { .. } => continue,
                 // An API server that starts without etcd exits after 20 s.
-                Fault::RestartLoop | Fault::NoAnswer => of_layer_below,
+                Fault::RestartLoop | Fault::Unstable(_) | Fault::NoAnswer => of_layer_below,
                 fault if fault.is_about_dependency() => {
                     self.cause_on_host(layer, &problem.host).or(of_layer_below).or(of_api)
                 }

@@ -121,7 +121,7 @@ pub(crate) fn service(desired: &Desired, files: &Files) -> Service {
 #[cfg(test)]
 mod tests {
     use formats::balancer::Capacity;
-    use formats::service::{Definition, parse, render_released};
+    use formats::service::{Definition, parse, render};
 
     use super::*;
     use crate::load_balancer::tests::samples::{files, local, spec, with_virtual_ip};
@@ -198,7 +198,7 @@ stream {
             let desired = Desired::new(Spec { engine: Engine::Nginx, ..spec }).unwrap();
             proxy_services(&desired, &files(&desired)).map(|service| {
                 let definition = Definition::new(service).unwrap();
-                let text = render_released(&definition);
+                let text = render(&definition);
                 assert_eq!(parse(&definition.name, &text, ""), Ok(definition.clone()));
                 (definition.name.clone(), text)
             })

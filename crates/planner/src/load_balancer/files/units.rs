@@ -315,7 +315,7 @@ pub fn address_change(desired: &Desired, key: &Name, files: &Files) -> Option<Se
 
 #[cfg(test)]
 mod tests {
-    use formats::service::{Definition, parse, render_released};
+    use formats::service::{Definition, parse, render};
 
     use super::*;
     use crate::load_balancer::tests::samples::{files, local, spec, with_virtual_ip};
@@ -323,7 +323,7 @@ mod tests {
 
     fn text(service: Service) -> String {
         let definition = Definition::new(service).unwrap();
-        let text = render_released(&definition);
+        let text = render(&definition);
         assert_eq!(parse(&definition.name, &text, ""), Ok(definition));
         text
     }

@@ -72,6 +72,8 @@ pub enum Reason {
     OpenFileLimit,
     /// Nginx was started with other listening sockets.
     ListenAddresses,
+    /// The proxy was started with an edited unit.
+    EditedUnit,
     /// The proxy does not run the desired configuration.
     OutdatedConfig,
     /// A removed backend still has connections, which the old process keeps after a reload.
@@ -84,6 +86,7 @@ impl fmt::Display for Reason {
             Self::Unresponsive => "the proxy does not respond",
             Self::OpenFileLimit => "`max_connections` needs a higher open-file limit",
             Self::ListenAddresses => "the listening address or port changed",
+            Self::EditedUnit => "the proxy was started with an edited unit",
             Self::OutdatedConfig => "the running configuration is outdated",
             Self::BusyBackends => "a removed backend still has open connections",
         })

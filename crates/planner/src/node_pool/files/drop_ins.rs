@@ -11,7 +11,7 @@ pub const DIRECTORIES: [&str; 5] = [
 
 /// Returns true if a drop-in with this text replaces the command of its unit.
 pub fn replaces_command(text: &str) -> bool {
-    text.lines().filter_map(|line| line.split_once('=')).any(|(key, _)| key.trim() == "ExecStart")
+    formats::service::setting_names(text).iter().any(|name| name == "ExecStart")
 }
 
 #[cfg(test)]

@@ -1,15 +1,15 @@
 //! The units and configuration files of a node.
 //!
-//! [`Settings::files`] renders the files that containerd and the kubelet read when they start. [`Settings::stamped_files`] decides whether
-//! they have to restart. The files of [`registries`] are read at each pull, and need no restart.
+//! [`Settings::files`] renders the files that containerd and the kubelet read when they start. [`Settings::start_settings`] decides
+//! whether they have to restart. The files of [`registries`] are read at each pull, and need no restart.
 
 pub mod api_proxy;
 pub mod drop_ins;
 pub mod firewall;
+mod launches;
 mod ports;
 mod proxy;
 pub mod registries;
-mod stamped;
 #[cfg(test)]
 mod tests;
 mod top_level_keys;
@@ -20,6 +20,7 @@ use std::net::IpAddr;
 
 use serde_json::{Map, Value, json};
 
+pub use self::launches::StartSettings;
 pub use self::proxy::Proxy;
 use self::registries::Registry;
 pub use self::top_level_keys::top_level_keys;
@@ -95,6 +96,17 @@ pub const RESERVED_FIELDS: [&str; 7] = [
 ];
 
 const HEADER: &str = "# Written by terraform-provider-ha. The next apply undoes changes.";
+
+/// The values that a kubelet sets when it starts. With `protectKernelDefaults` it exits instead, unless the kernel has them already
+/// (`setupKernelTunables` in `pkg/kubelet/cm/container_manager_linux.go`).
+const KERNEL_DEFAULTS: &str = "\
+vm.overcommit_memory = 1
+vm.panic_on_oom = 0
+kernel.panic = 10
+kernel.panic_on_oops = 1
+kernel.keys.root_maxkeys = 1000000
+kernel.keys.root_maxbytes = 25000000
+";
 
 /// The control plane settings that nodes depend on.
 #[derive(Clone, Debug)]
@@ -218,6 +230,13 @@ impl Settings {
         self.kubelet.get("cgroupDriver").is_none_or(|it| it == "systemd")
     }
 
+    /// Returns true if the kubelet may refuse to set the kernel's values itself.
+    fn protects_kernel_defaults(&self) -> bool {
+        let is_flag = |it: &String| it.replace('_', "-").starts_with("--protect-kernel-defaults");
+        self.kubelet.get("protectKernelDefaults") == Some(&Value::Bool(true))
+            || self.kubelet_arguments.iter().any(is_flag)
+    }
+
     /// Renders the path and content of each file of a node. The paths do not depend on the settings.
     ///
     /// A changed rendering is written to running nodes without a restart, so it must also work for a node that reboots before its next
@@ -231,7 +250,7 @@ impl Settings {
     ) -> [(&'static str, String); 6] {
         [
             (paths::CA, cluster.ca.clone()),
-            (paths::SYSCTL, sysctl(cluster)),
+            (paths::SYSCTL, sysctl(cluster, self.protects_kernel_defaults())),
             (paths::KUBELET_CONFIG, self.kubelet_config(cluster, has_resolved)),
             (paths::RUNTIME_CONFIG, self.runtime_config()),
             (paths::RUNTIME_UNIT, units::runtime(&self.runtime, cluster, host, family)),
@@ -287,11 +306,14 @@ sandbox_image = "{registry}/pause:3.10.1"
 
 /// Renders the sysctl file. It leaves `accept_ra` alone: the value for all interfaces has no effect, and the default for new ones would
 /// let pods advertise routes to their node.
-fn sysctl(cluster: &ClusterSettings) -> String {
+fn sysctl(cluster: &ClusterSettings, has_kernel_defaults: bool) -> String {
     let v6 = if cluster.pod_cidrs.iter().any(|it| it.is_v6()) {
         "net.ipv6.conf.all.forwarding = 1\n-net.bridge.bridge-nf-call-ip6tables = 1\n"
     } else {
         ""
     };
-    format!("{HEADER}\nnet.ipv4.ip_forward = 1\n-net.bridge.bridge-nf-call-iptables = 1\n{v6}")
+    let defaults = if has_kernel_defaults { KERNEL_DEFAULTS } else { "" };
+    format!(
+        "{HEADER}\nnet.ipv4.ip_forward = 1\n-net.bridge.bridge-nf-call-iptables = 1\n{v6}{defaults}"
+    )
 }

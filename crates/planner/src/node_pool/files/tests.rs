@@ -76,8 +76,8 @@ impl Node {
         node
     }
 
-    fn stamped(&self) -> Vec<(&'static str, String)> {
-        self.settings.stamped_files(&self.cluster, &self.host, false)
+    fn start_settings(&self) -> StartSettings {
+        self.settings.start_settings(&self.cluster, &self.host, false)
     }
 
     fn file(&self, path: &str) -> String {
@@ -106,17 +106,21 @@ fn copies_release_of_plugins_where_no_package_has_them() {
 }
 
 #[test]
-fn stamps_files_of_first_release() {
-    assert_eq!(Node::with(|_| {}).stamped(), RELEASED.map(|(path, it)| (path, it.to_owned())));
-    let program = "ExecStart=/usr/local/lib/ha/containerd/2.3.4/containerd ";
-    let stamped = Node::with(set_release).stamped();
-    assert_eq!(stamped.len(), RELEASED.len());
-    assert_eq!(stamped[4].1, RELEASED[4].1.replace("ExecStart=containerd ", program));
+fn persists_kernel_values_that_kubelet_only_checks() {
+    let edits: [Edit; 2] = [
+        |it| drop(it.settings.kubelet.insert("protectKernelDefaults".to_owned(), true.into())),
+        |it| it.settings.kubelet_arguments = vec!["--protect-kernel-defaults=true".to_owned()],
+    ];
+    for edit in edits {
+        assert!(Node::with(edit).file(paths::SYSCTL).contains("\nvm.overcommit_memory = 1\n"));
+    }
+    assert_eq!(Node::with(|_| {}).file(paths::SYSCTL), RELEASED[1].1);
 }
 
 #[test]
-fn stamps_only_settings_that_need_restart() {
-    let cases: [(bool, Edit); 7] = [
+fn selects_only_settings_that_need_restart() {
+    let cases: [(bool, Edit); 8] = [
+        (true, set_release),
         (true, set_proxy),
         (true, |it| it.settings.kubelet_arguments = vec!["--v=2".to_owned()]),
         (true, |it| it.settings.has_cloud_provider = true),
@@ -127,9 +131,9 @@ fn stamps_only_settings_that_need_restart() {
             it.settings.runtime.registries = [("a.test".to_owned(), Registry::default())].into();
         }),
     ];
-    let before = Node::with(|_| {}).stamped();
+    let before = Node::with(|_| {}).start_settings();
     for (at, (restarts, edit)) in cases.into_iter().enumerate() {
-        assert_eq!(Node::with(edit).stamped() != before, restarts, "case {at}");
+        assert_eq!(Node::with(edit).start_settings() != before, restarts, "case {at}");
     }
 }
 
@@ -169,7 +173,9 @@ fn chooses_client_of_running_containerd() {
     let installed = ["1.7.30", "2.3.4", "2.3.40"].map(str::to_owned);
     let (package, release) = (Node::with(|_| {}), Node::with(set_release));
     for (node, expected) in [(package, None), (release, Some("2.3.4"))] {
-        let of_first_release = node.stamped().remove(4).1;
+        let directory = expected.map(|it| format!("/usr/local/lib/ha/containerd/{it}/"));
+        let program = format!("ExecStart={}containerd ", directory.unwrap_or_default());
+        let of_first_release = RELEASED[4].1.replace("ExecStart=containerd ", &program);
         for unit in [node.file(paths::RUNTIME_UNIT), of_first_release] {
             for configured in [None, Some("1.7.30"), Some("2.3.40")] {
                 assert_eq!(release_of_client(&unit, &installed, configured), expected, "{unit}");

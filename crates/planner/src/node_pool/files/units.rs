@@ -106,16 +106,16 @@ fn load_modules() -> Vec<String> {
     lines
 }
 
-/// Renders the kubelet unit. `--node-ip` is also set with a cloud provider: the kubelet then reports that address, and can request its
-/// serving certificate, before a cloud controller manager runs. That controller in turn keeps the address as the node's first one.
-pub(super) fn kubelet(
-    settings: &Settings,
-    cluster: &ClusterSettings,
-    host: &HostSettings,
-) -> String {
-    let program = format!("{}/kubernetes/{}/kubelet", host.binaries, settings.version);
+/// Returns the arguments of the kubelet. `--node-ip` is also set with a cloud provider: the kubelet then reports that address, and can
+/// request its serving certificate, before a cloud controller manager runs. That controller in turn keeps the address as the node's first
+/// one.
+pub(super) fn kubelet_arguments(settings: &Settings, host: &HostSettings) -> Vec<String> {
+    [own_arguments(settings, host), settings.kubelet_arguments.clone()].concat()
+}
+
+/// Returns the arguments that the pool sets. They need no quotes in a unit.
+fn own_arguments(settings: &Settings, host: &HostSettings) -> Vec<String> {
     let mut words = vec![
-        render_arguments(&[program]),
         format!("--config={}", paths::KUBELET_CONFIG),
         format!("--bootstrap-kubeconfig={}", paths::BOOTSTRAP),
         format!("--kubeconfig={}", paths::KUBECONFIG),
@@ -125,6 +125,18 @@ pub(super) fn kubelet(
     if settings.has_cloud_provider {
         words.push("--cloud-provider=external".to_owned());
     }
+    words
+}
+
+/// Renders the kubelet unit.
+pub(super) fn kubelet(
+    settings: &Settings,
+    cluster: &ClusterSettings,
+    host: &HostSettings,
+) -> String {
+    let program = format!("{}/kubernetes/{}/kubelet", host.binaries, settings.version);
+    let mut words = vec![render_arguments(&[program])];
+    words.extend(own_arguments(settings, host));
     if !settings.kubelet_arguments.is_empty() {
         words.push(render_arguments(&settings.kubelet_arguments));
     }

@@ -71,7 +71,7 @@ pub struct Facts {
     pub sandbox: Sandbox,
 }
 
-/// State of the settings that a host's services were started with, according to the stamp on the host.
+/// State of the settings that a host's services run with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Files {
     /// The pool has never started a kubelet on the host.

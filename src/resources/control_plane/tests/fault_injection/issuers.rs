@@ -1,6 +1,5 @@
 //! OIDC issuers whose discovery documents name another issuer.
 
-use planner::control_plane::without_component_rule;
 use serde_json::{Value as Json, json};
 
 use super::{HOSTS, Machines, new_engine, plain, spec};
@@ -63,20 +62,4 @@ async fn warns_of_applied_issuer_and_still_repairs() {
     host.crash(SERVER);
     engine.apply(&machines, Some(&spec)).await.unwrap();
     assert!(engine.has_empty_plan(&machines, Some(&spec)).await);
-}
-
-/// The mismatch of the issuer must not block the new rule.
-#[tokio::test(start_paused = true)]
-async fn adds_rule_for_component_names_without_restart() {
-    let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
-    let spec = with_issuer("a1", "https://login.test", None);
-    engine.apply(&machines, Some(&spec)).await.unwrap();
-    let host = machines.host(HOSTS[0]);
-    let (current, processes) = (host.file(FILE).unwrap(), host.processes());
-    host.edit(FILE, &without_component_rule(FILE, &current).unwrap());
-    host.reach_issuer(DOCUMENT, "https://login.test/");
-    let drift = engine.findings(&engine.client(&machines)).await.remove(0);
-    assert!(drift.contains("was written by an earlier provider version"), "{drift}");
-    engine.apply(&machines, Some(&spec)).await.unwrap();
-    assert_eq!((host.file(FILE), host.processes()), (Some(current), processes));
 }

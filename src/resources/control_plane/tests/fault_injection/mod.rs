@@ -7,6 +7,7 @@ mod earlier_states;
 mod etcd_bundle;
 mod forecasts;
 mod foreign;
+mod hand_edits;
 mod instances;
 mod issuers;
 mod lived_in;

@@ -78,9 +78,8 @@ async fn finishes_growth_that_was_killed_between_starts() {
     let error = engine.apply(&machines, Some(&last)).await.unwrap_err();
     assert!(error.contains("start kube-apiserver on c"), "{error}");
 
-    engine.apply(&machines, Some(&last)).await.unwrap();
-    assert!(engine.warnings.contains(TITLE), "{}", engine.warnings);
-    assert_eq!(finishes(&machines, &mut engine, &last).await, "2");
+    // The process of b is newer than its files, so it needs no restart.
+    assert_eq!(finishes(&machines, &mut engine, &last).await, "");
 }
 
 #[tokio::test(start_paused = true)]

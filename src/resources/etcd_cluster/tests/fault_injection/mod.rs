@@ -8,6 +8,7 @@ mod clocks;
 mod corruption;
 mod destroyed_machines;
 mod forecasts;
+mod hand_edits;
 mod health;
 mod instances;
 mod pace;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use formats::service;
 use host::messages::Subject;
 use serde_json::{Value as Json, json};
 use testkit::hosts::{Failure, FakeHost};
@@ -131,10 +130,11 @@ async fn rewrites_released_units_without_restart() {
     terraform.apply(&machines, Some(&config)).await.unwrap();
     let path = format!("/etc/systemd/system/{UNIT}");
     let unit = |host: &str| String::from_utf8(machines.host(host).file(&path).unwrap()).unwrap();
-    let name = UNIT.trim_end_matches(".service");
     for host in &HOSTS[..3] {
-        let definition = service::parse(name, &unit(host), "").unwrap();
-        machines.host(host).edit(&path, service::render_released(&definition).as_bytes());
+        let released =
+            unit(host).replace("RestartForceExitStatus=SIGHUP SIGINT SIGTERM SIGPIPE\n", "");
+        machines.host(host).edit(&path, released.as_bytes());
+        machines.host(host).wipe(&crate::drivers::launches::path(UNIT));
     }
     let before = machines.changes().len();
     assert!(!terraform.has_empty_plan(&machines, Some(&config)).await);

@@ -8,6 +8,7 @@
 //! Testing every change takes minutes, so a normal test run samples only a few. Set `SWEEP=every` to test all of them.
 
 mod forecasts;
+mod hand_edits;
 mod instances;
 mod moves;
 mod trials;

@@ -124,8 +124,10 @@ impl SimulatedPrograms for Cluster {
         }
         self.placed.retain(|name, _| self.objects.all.contains_key(&format!("{PODS}/{name}")));
         for (name, (address, before)) in self.placed.clone() {
-            if processes(&hosts[&address]) != before {
+            let now = processes(&hosts[&address]);
+            if now != before {
                 self.violate(format!("a service of {name} was stopped without a drain"));
+                self.placed.insert(name, (address, now));
             }
         }
         if let cordoned @ [_, _, ..] = self.cordoned().as_slice() {

@@ -5,6 +5,7 @@ mod admission;
 mod api;
 mod cluster;
 mod edits;
+mod hand_edits;
 mod large;
 
 use std::sync::{Arc, LazyLock};
@@ -198,7 +199,10 @@ async fn rewrites_released_files_without_restart() {
     let mut pool = Running::new().await;
     let host = pool.machines.host(HOSTS[1]).clone();
     let stamp = captured!("hosts/w1/var/lib/ha/kubelet.service");
-    assert_eq!(host.file(&stamp_path(KUBELET)).unwrap(), stamp);
+    host.edit(&stamp_path(KUBELET), stamp);
+    for unit in [KUBELET, "containerd.service"] {
+        host.wipe(&crate::drivers::launches::path(unit));
+    }
     let released = captured_files!("w1":
         "/etc/kubelet/config.json",
         "/etc/kubelet/containerd.toml",

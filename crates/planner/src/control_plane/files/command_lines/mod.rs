@@ -115,7 +115,6 @@ fn api_server(desired: &Desired, placement: Placement, at: &Layout) -> Vec<Strin
             format!("--authorization-config={}", at.config("authorization.yaml"))
         },
     ]);
-    // These two are removed afterwards, because another order of the flags would restart existing API servers.
     if !desired.verifies_kubelets {
         lines.retain(|it| !it.starts_with("--kubelet-certificate-authority="));
     }
@@ -150,8 +149,7 @@ fn api_server(desired: &Desired, placement: Placement, at: &Layout) -> Vec<Strin
     lines
 }
 
-/// Returns the proxy's socket, or all members. etcd's client spreads its requests over all members in the list. Their order matters only
-/// to the stamps of running API servers.
+/// Returns the proxy's socket, or all members. etcd's client spreads its requests over all members in the list.
 fn etcd_servers(desired: &Desired, placement: Placement, at: &Layout) -> String {
     if desired.route == Route::Proxy {
         return etcd_proxy::endpoint(placement, at);
