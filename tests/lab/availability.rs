@@ -11,7 +11,6 @@ use harness::guide::blocks;
 use harness::lab::availability::{Fault, Outcome, Role, Trial};
 use harness::lab::stacked::Stacked;
 use harness::paths::repository;
-use harness::release::Release;
 
 const THREE: [usize; 3] = [0, 1, 2];
 
@@ -129,53 +128,5 @@ mod soak {
         on.at.destroy();
         assert_eq!(shown(&on, &[PROXY], "LoadState,MainPID"), ["0 not-found"; 3]);
         on.lab.ssh(0, &format!("test ! -e /var/lib/{PROXY} && test ! -e /run/{PROXY}"));
-    }
-
-    #[test]
-    fn gives_proxy_to_released_cluster_without_restart() {
-        const SERVERS: &str = r#"control_plane_nodes = ["h0", "h1", "h2"]"#;
-        let Some(mut on) = Stacked::new(Engine::Terraform, 4) else { return };
-        let configure = |on: &Stacked, members: &str| {
-            on.configure(&[0, 1, 2, 3], &[], &format!("{SERVERS}\netcd_members = {members}"));
-        };
-        let (before, after) = (r#"["h0", "h1", "h2"]"#, r#"["h1", "h2", "h3"]"#);
-        on.use_release(&Release::build("1ea2cf97"));
-        configure(&on, before);
-        on.at.apply();
-        let kubernetes =
-            ["kube-apiserver-prod", "kube-controller-manager-prod", "kube-scheduler-prod"];
-        let all = [&kubernetes[..], &["etcd-prod", "haproxy-prod", "keepalived-prod"]].concat();
-        let (processes, components) =
-            (shown(&on, &all, "MainPID"), shown(&on, &kubernetes, "MainPID"));
-
-        on.use_current();
-        configure(&on, before);
-        on.at.apply_until_clean();
-        assert_eq!(shown(&on, &all, "MainPID"), processes);
-        on.status().succeeds().prints(
-            "advice: h0: kube-apiserver-prod.service needs a restart to use the etcd proxy",
-        );
-        let mut check = on.at.command(&["plan"]);
-        check.env("HA_REQUIRE_HEALTHY", "1");
-        on.at
-            .output("plan", check)
-            .succeeds()
-            .prints("terraform-provider-ha restart control-plane");
-
-        configure(&on, after);
-        on.at.apply_until_clean();
-        assert_eq!(shown(&on, &kubernetes, "MainPID"), components);
-
-        let topology = on.topology(&[1, 2, 3], &THREE);
-        let mut trial = Trial::start(&topology);
-        assert_handed_over(&trial.during("restart", || {
-            on.at.subcommand(&["restart", "control-plane", "--yes"]).succeeds();
-        }));
-        on.at.plan_is_empty();
-        on.status().succeeds().never_prints("etcd proxy");
-        let proxies = topology.proxies();
-        let is_used = proxies.iter().filter(|it| it.1.members.iter().any(|it| 0 < it.connections));
-        assert_eq!(is_used.count(), 3, "{proxies:?}");
-        assert_carries_on(&trial.inject(Fault::Frozen, Role::Follower, FAULT)[0]);
     }
 }

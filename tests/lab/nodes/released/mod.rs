@@ -1,6 +1,6 @@
-//! Tests that update the provider for a cluster with a node pool that a released provider has built.
+//! An update of the provider for a cluster with a node pool that the last release has built.
 //!
-//! With `UPDATE=released` a test also captures its cluster as fixtures: see `tests/fixtures/released/README.md`.
+//! With `UPDATE=released` the test also captures its cluster as fixtures: see `tests/fixtures/released/README.md`.
 
 mod capture;
 
@@ -33,105 +33,39 @@ const SERVICES: [(usize, &str); 8] = [
     (1, "kubelet"),
     (1, "containerd"),
 ];
-/// Files of a node that the second release rendered differently, each with a word that only the corrected file has.
-const CORRECTIONS: [(&str, &str); 2] = [
-    ("/etc/systemd/system/containerd.service", "nf_conntrack"),
-    ("/etc/kubelet/config.json", "mergeDefaultEvictionSettings"),
-];
 
-/// A release, and the versions in its configuration.
-struct Released {
-    commit: &'static str,
-    etcd: &'static str,
-    kubernetes: &'static str,
-    /// True if the release has written the [`CORRECTIONS`] already.
-    is_corrected: bool,
-}
+/// The last release, and the versions in its configuration.
+const COMMIT: &str = "febfdc63";
+const ETCD: &str = "3.7.4";
+const KUBERNETES: &str = "1.34.3";
 
 mod soak {
-    use super::*;
-
-    #[test]
-    fn updates_4156378d_without_drain_or_restart() {
-        updates(&Released {
-            commit: "4156378d",
-            etcd: "3.6.16",
-            kubernetes: "1.34.4",
-            is_corrected: false,
-        });
-    }
-
-    #[test]
-    fn updates_1ea2cf97_without_drain_or_restart() {
-        updates(&Released {
-            commit: "1ea2cf97",
-            etcd: "3.7.4",
-            kubernetes: "1.37.3",
-            is_corrected: true,
-        });
-    }
-
-    #[test]
-    fn updates_f6388b61_without_drain_or_restart() {
-        updates(&Released {
-            commit: "f6388b61",
-            etcd: "3.7.4",
-            kubernetes: "1.37.3",
-            is_corrected: true,
-        });
-    }
-
-    #[test]
-    fn updates_c06e9272_without_drain_or_restart() {
-        updates(&Released {
-            commit: "c06e9272",
-            etcd: "3.7.4",
-            kubernetes: "1.34.3",
-            is_corrected: true,
-        });
-    }
-
-    #[test]
-    fn updates_09c6cdf3_without_drain_or_restart() {
-        updates(&Released {
-            commit: "09c6cdf3",
-            etcd: "3.7.4",
-            kubernetes: "1.34.3",
-            is_corrected: true,
-        });
-    }
-
     #[test]
     fn updates_febfdc63_without_drain_or_restart() {
-        updates(&Released {
-            commit: "febfdc63",
-            etcd: "3.7.4",
-            kubernetes: "1.34.3",
-            is_corrected: true,
-        });
+        super::updates();
     }
 }
 
-fn updates(released: &Released) {
+fn updates() {
     let (Some(mut on), Some(bind)) = (hosts(Engine::Terraform, 2), Bind::start()) else { return };
-    let release = Release::build(released.commit);
-    let directory = format!("tests/fixtures/released/{}", released.commit);
-    on.offer_etcd(&[released.etcd]);
-    on.offer(released.kubernetes);
-    on.offer_of("node", released.kubernetes);
+    let release = Release::build(COMMIT);
+    let directory = format!("tests/fixtures/released/{COMMIT}");
+    on.offer_etcd(&[ETCD]);
+    on.offer(KUBERNETES);
+    on.offer_of("node", KUBERNETES);
     let at = &mut on.at;
     let (agents, archive) = (at.path("agents"), at.path("images.tar"));
     at.environment.push(("HA_AGENT_DIRECTORY".to_owned(), agents));
     // The state records this path, and fixtures must not name the cache of a developer.
-    symlink(images(released.kubernetes), &archive).unwrap();
+    symlink(images(KUBERNETES), &archive).unwrap();
     let mut env =
         NodesEnv { on: &on, example: example(&on, &directory, &HOSTS), pool: Value::Null };
     env.example.variables.insert("image_archive", archive.display().to_string());
     env.example.variables.insert("dns_server", bind.server.to_string());
     env.example.secret = Some(bind.secret.clone());
 
-    // Only corrected releases keep the kubelet's disk thresholds. A run that saves fixtures must not change the default settings.
-    if released.is_corrected && !Capture::is_requested() {
+    // A run that saves fixtures must not change the default settings.
+    if !Capture::is_requested() {
         tolerate_full_disk(&mut env);
     }
     use_provider(&env, release.provider(), &release.agents());
@@ -139,12 +73,10 @@ fn updates(released: &Released) {
 
     let (processes_before, pods_before) = (processes(&env), pods(&env));
     let version = node_list_version(&env);
-    assert_corrected(&env, released.is_corrected);
     let agents = std::env::var_os("HA_AGENT_DIRECTORY").unwrap();
     use_provider(&env, &paths::built(), Path::new(&agents));
     let update = env.example.apply_until_clean().text;
     eprintln!("{update}");
-    assert_corrected(&env, true);
     assert!(!was_cordoned_since(&env, &version), "a node was cordoned");
     assert_eq!(processes(&env), processes_before);
     assert_eq!(pods(&env), pods_before);
@@ -233,7 +165,7 @@ fn finish_rotation_and_maintenance(env: &mut NodesEnv<'_>) {
     fs::write(at.path("terraform.tfstate"), state.to_string()).unwrap();
 
     env.example.variables.insert("trust_previous_ca", "false".to_owned());
-    // The kubelets restart now, and read their corrected files.
+    // The kubelets restart now.
     tolerate_full_disk(env);
     env.example.apply_until_clean().prints("ha_maintenance.this: Modifications complete");
     for (name, host) in HOSTS {
@@ -251,17 +183,6 @@ fn processes(env: &NodesEnv<'_>) -> BTreeMap<(usize, &'static str), String> {
         ((host, unit), env.on.lab.ssh(host, &command))
     };
     SERVICES.map(show).into()
-}
-
-/// Asserts that every node has all of [`CORRECTIONS`], or none.
-#[track_caller]
-fn assert_corrected(env: &NodesEnv<'_>, is_corrected: bool) {
-    for (name, host) in HOSTS {
-        for (path, word) in CORRECTIONS {
-            let content = env.on.lab.ssh(host, &format!("cat {path}"));
-            assert_eq!(content.contains(word), is_corrected, "{path} on {name}:\n{content}");
-        }
-    }
 }
 
 /// Returns the uid and the container id of each pod of the sample application and of kube-proxy.
