@@ -81,7 +81,7 @@ mod soak {
             return;
         };
         let units = [ETCD, SCHEDULER, PROXY];
-        let path = |unit: &str| format!("{UNITS}/{unit}.d/override.conf");
+        let path = |unit: &str| format!("{UNITS}/{unit}.d/my.config.conf");
         let write = |unit: &str, lines: &str| {
             let text = format!("{{ echo '[Service]'; {lines}; }}");
             let reload = "systemctl daemon-reload";

@@ -114,13 +114,13 @@ impl<S: Clone> Launched<S> {
 
     /// Returns the settings in the files on the host. Returns `None` if the files are not those that the provider has recorded.
     pub fn settings_on_disk(&self) -> Option<&S> {
-        let written = self.written().filter(|_| self.is_stored)?;
+        let written = self.stored()?;
         self.process.has_files(&written.files).then_some(&written.settings)
     }
 
     /// Returns true if each file is one that the provider has written, for the running process or for the next one.
     pub fn has_only_own_files(&self) -> bool {
-        let Some(written) = self.written().filter(|_| self.is_stored) else { return false };
+        let Some(written) = self.stored() else { return false };
         let has_file_of = |path: &String, launch: &Launch<S>| {
             self.process.files.get(path).map(|it| &it.digest) == launch.files.get(path)
         };
@@ -195,6 +195,11 @@ impl<S: Clone> Launched<S> {
 
     fn written(&self) -> Option<&Launch<S>> {
         Some(&self.record.as_ref()?.written)
+    }
+
+    /// Returns the written launch, unless only the migration has supplied it.
+    fn stored(&self) -> Option<&Launch<S>> {
+        if self.is_stored { self.written() } else { None }
     }
 
     fn known(&self) -> Option<&KnownProcess<S>> {

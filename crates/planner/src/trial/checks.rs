@@ -144,8 +144,7 @@ impl Report {
         passed.map(|(check, _)| check.clone()).collect()
     }
 
-    /// Lists the checks by which a change may be judged. A broken host has none, because whatever it still passes is worth less than
-    /// its repair.
+    /// Lists the checks that the host must still pass after a change. A broken host has none, so that its repair is never undone.
     pub(super) fn baseline(&self) -> BTreeSet<Check> {
         if self.may_work() { self.passed() } else { BTreeSet::new() }
     }

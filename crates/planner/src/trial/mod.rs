@@ -325,7 +325,9 @@ impl Trial {
         round: &Round,
         exempt: &BTreeSet<String>,
     ) -> Result<Ruling, NeedsReport> {
-        let (mut passed, mut awaited, mut silence) = (Vec::new(), None, None);
+        let mut passed = Vec::new();
+        let mut awaited = None;
+        let mut silence = None;
         for (host, state) in self.hosts.iter_mut().filter(|(host, _)| !exempt.contains(*host)) {
             let Some(candidate) = state.candidate_mut() else { continue };
             match candidate.judge(host, round.report(host)?, round.now, Occasion::Final) {

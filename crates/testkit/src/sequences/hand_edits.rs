@@ -42,7 +42,7 @@ impl<S: System> Operator<S> {
         is_done
     }
 
-    /// Fails if a process of an applied resource still has an edit.
+    /// Fails if a service still runs with a setting that was added by hand. Resources that `target` leaves out are not checked.
     pub(super) fn check_hand_edits(&self, target: Option<Resource>) -> Result<(), String> {
         for (resource, unit) in UNITS.into_iter().filter(|it| it.0.is_included_in(target)) {
             for (key, machine) in self.config.hosts(resource) {

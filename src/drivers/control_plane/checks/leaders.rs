@@ -43,13 +43,7 @@ pub(super) async fn lasting_leader(
     let (mut longest, mut progressed) = (Duration::ZERO, began);
     loop {
         if let Some(lease) = api.lease(component.program()).await? {
-            let works = async || {
-                component != Component::ControllerManager || runs_controllers(managers).await
-            };
-            if evidence == Evidence::Lease
-                || PROVEN <= lease.tenure
-                || RENEWAL <= lease.tenure && works().await
-            {
+            if evidence == Evidence::Lease || works(component, lease.tenure, managers).await {
                 return Ok(Some(lease.holder));
             }
             if longest < lease.tenure {
@@ -61,6 +55,17 @@ pub(super) async fn lasting_leader(
         }
         sleep(PAUSE).await;
     }
+}
+
+/// Returns true if a leader that has held its lease for `tenure` has shown that it works.
+async fn works(component: Component, tenure: Duration, managers: &[(Host, SocketAddr)]) -> bool {
+    if PROVEN <= tenure {
+        return true;
+    }
+    if tenure < RENEWAL {
+        return false;
+    }
+    component != Component::ControllerManager || runs_controllers(managers).await
 }
 
 /// Returns true if one of the controller managers has started its controllers. Only the leader does, and it exits with its lease.

@@ -317,8 +317,10 @@ fn assemble(
     let copies = Copies::of(raw, &pki, &cas);
     let keys = keys_id(raw, &pki, keyring.first.as_ref());
     let recorded = Recorded::of(records, &run_config.own.claim);
-    let (mut parts, mut launched) = (Vec::new(), BTreeMap::new());
-    let (mut mislabeled, mut differences) = (BTreeMap::new(), BTreeMap::new());
+    let mut parts = Vec::new();
+    let mut launched = BTreeMap::new();
+    let mut mislabeled = BTreeMap::new();
+    let mut differences = BTreeMap::new();
     for component in Component::ALL.iter().copied() {
         let found: PartOnDisk = raw.part(component, &keyring, proxy.route)?;
         differences.extend(found.difference.map(|it| (component, it)));

@@ -104,7 +104,7 @@ impl Settings {
         };
         let runtime = Launch {
             settings,
-            arguments: ["--config", paths::RUNTIME_CONFIG].map(str::to_owned).into(),
+            arguments: units::RUNTIME_ARGUMENTS.map(str::to_owned).into(),
             environment: digests(
                 self.runtime.proxy.iter().flat_map(|it| it.variables(cluster, host)),
             ),

@@ -9,6 +9,9 @@ use super::{ClusterSettings, HEADER, HostSettings, Runtime, Settings, paths};
 use crate::node_pool::desired::software::{Family, Tool};
 use crate::node_pool::observed::kernel::MODULES;
 
+/// The arguments of containerd.
+pub(super) const RUNTIME_ARGUMENTS: [&str; 2] = ["--config", paths::RUNTIME_CONFIG];
+
 /// Kubelet flags that the user cannot pass, because they override a setting of the pool or have no effect on a Node object that the
 /// pool has created. Each has the attribute to use instead, if there is one.
 pub const RESERVED_FLAGS: [(&str, Option<&str>); 22] = [
@@ -76,13 +79,13 @@ pub(super) fn runtime(
         .map_or_else(|| "containerd".to_owned(), |it| render_arguments(&[it + "/containerd"]));
     lines.push(format!(
         "\
-ExecStart={program} --config {}
+ExecStart={program} {}
 Delegate=yes
 KillMode=process
 TasksMax=infinity
 LimitNOFILE=1048576
 OOMScoreAdjust=-999",
-        paths::RUNTIME_CONFIG
+        RUNTIME_ARGUMENTS.join(" ")
     ));
     if runtime.proxy.is_none() {
         let direct = cluster_destinations(cluster, host).join(",");
