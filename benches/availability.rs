@@ -156,13 +156,7 @@ fn nodes() -> Option<Vec<String>> {
     on.install_pod_network();
     let ([direct, pod], [proxied, _]) = (on.run_pod("w1", 3), on.run_pod("w2", 4));
     let (topology, readiness) = (on.topology(&THREE, &THREE), on.readiness());
-    let mut trial = Trial::with_places(&topology, std::slice::from_ref(&pod));
-    let [first, _] = trial.inject(Fault::PowerLoss, Role::Follower, LONG_FAULT);
-    drop(trial);
-
-    on.configure(&THREE, &[], &format!("{arguments}\nservice_through_load_balancer = true"));
-    on.at.apply();
-    let mut trial = Trial::with_places(&topology, &[direct, proxied, pod]);
+    let mut trial = Trial::with_places(&topology, &[direct, proxied, pod.clone()]);
     let laps = |it: &Outcome| [std::slice::from_ref(&it.lap), &it.inside].concat();
     let calm = laps(&trial.during("no fault", || thread::sleep(FAULT)));
     let mut lose = |role| laps(&trial.inject(Fault::PowerLoss, role, LONG_FAULT)[0]);
@@ -170,6 +164,12 @@ fn nodes() -> Option<Vec<String>> {
     let others: Vec<_> =
         THREE.into_iter().filter(|it| *it != holder).map(|it| lose(Role::Host(it))).collect();
     let holder = lose(Role::VirtualIp);
+    drop(trial);
+
+    on.configure(&THREE, &[], &format!("{arguments}\nservice_through_load_balancer = false"));
+    on.at.apply();
+    let mut trial = Trial::with_places(&topology, &[pod]);
+    let [opted_out, _] = trial.inject(Fault::PowerLoss, Role::Follower, LONG_FAULT);
     assert_eq!(on.readiness(), readiness, "a node has become NotReady");
 
     let line = |clients: &str, host: &str, lap: &Lap| {
@@ -185,15 +185,10 @@ fn nodes() -> Option<Vec<String>> {
         )
     };
     let mut rows = Vec::new();
-    let names = [
-        "outside clients",
-        "a kubelet",
-        "a kubelet with `api_proxy`",
-        "a pod, with the Service through the load balancers",
-    ];
+    let names = ["outside clients", "a kubelet", "a kubelet with `api_proxy`", "a pod"];
     for (index, clients) in names.into_iter().enumerate() {
         // Clients may have had no connection to the lost host, so failed writes count first.
-        let all = others.iter().map(|it| &it[index]).chain((index == 0).then_some(&first.lap));
+        let all = others.iter().map(|it| &it[index]).chain((index == 0).then_some(&opted_out.lap));
         let worse = all.max_by(|a, b| {
             a.failed.cmp(&b.failed).then(a.pauses.watches.total_cmp(&b.pauses.watches))
         })?;
@@ -203,7 +198,11 @@ fn nodes() -> Option<Vec<String>> {
             line("", "another", worse),
         ]);
     }
-    rows.push(line("a pod, with the default Service", "another", &first.inside[0]));
+    rows.push(line(
+        "a pod, with `service_through_load_balancer = false`",
+        "another",
+        &opted_out.inside[0],
+    ));
     Some(rows)
 }
 

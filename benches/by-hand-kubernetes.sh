@@ -122,7 +122,7 @@ host() {
         --etcd-certfile="$at/apiserver-etcd-client.crt" --etcd-keyfile="$at/apiserver-etcd-client.key" \
         --service-cluster-ip-range=10.96.0.0/12 --service-account-issuer=https://kubernetes.default.svc.cluster.local \
         --service-account-key-file="$at/sa.pub" --service-account-signing-key-file="$at/sa.key" \
-        --service-account-lookup=true --service-account-extend-token-expiration=false --client-ca-file="$at/ca.crt" \
+        --service-account-lookup=true --client-ca-file="$at/ca.crt" \
         --tls-cert-file="$at/apiserver.crt" --tls-private-key-file="$at/apiserver.key" --kubelet-certificate-authority="$at/ca.crt" \
         --kubelet-client-certificate="$at/apiserver-kubelet-client.crt" --kubelet-client-key="$at/apiserver-kubelet-client.key" \
         --proxy-client-cert-file="$at/front-proxy-client.crt" --proxy-client-key-file="$at/front-proxy-client.key" \

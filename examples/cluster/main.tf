@@ -51,9 +51,6 @@ module "control_plane" {
   load_balancer_nodes = local.is_single ? [] : keys(var.hosts)
   virtual_ip          = local.is_single ? null : { address = var.virtual_ip, router_id = var.router_id }
 
-  # Pods reach the API through the load balancers too, so that they notice a failed API server at once.
-  service_through_load_balancer = !local.is_single
-
   nodes                  = { for name, address in var.nodes : name => { address = address } }
   control_plane_as_nodes = true
   node_pool              = var.node_pool

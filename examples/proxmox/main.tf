@@ -53,9 +53,6 @@ module "control_plane" {
   load_balancer_nodes = local.control_plane
   virtual_ip          = { address = "${var.virtual_ip}/${var.network.prefix_length}", router_id = var.router_id }
 
-  # Pods reach the API through the load balancers too, so that they notice a failed API server at once.
-  service_through_load_balancer = true
-
   recovery_recipients = var.recovery_recipients
   deletion_protection = var.deletion_protection
 }

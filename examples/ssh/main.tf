@@ -55,9 +55,7 @@ module "control_plane" {
   load_balancer_nodes = var.load_balancers
   virtual_ip          = { address = var.virtual_ip, router_id = var.router_id }
 
-  # Pods reach the API through the load balancers too, so that they notice a failed API server at once.
-  service_through_load_balancer = true
-  dns_zone                      = var.dns_zone
+  dns_zone = var.dns_zone
   # Add the virtual IP to the certificates, for clients that connect by address instead of by DNS name.
   extra_sans = [local.virtual_address]
 

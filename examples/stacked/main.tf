@@ -40,9 +40,6 @@ module "control_plane" {
   load_balancer_engine = var.load_balancer_engine
   virtual_ip           = { address = var.virtual_ip, router_id = var.router_id }
 
-  # Pods reach the API through the load balancers too, so that they notice a failed API server at once.
-  service_through_load_balancer = true
-
   lost_hosts          = var.lost_hosts
   recovery_recipients = var.recovery_recipients
   deletion_protection = var.deletion_protection

@@ -90,10 +90,16 @@ resource "ha_etcd_cluster" "this" {
 locals {
   control_plane_nodes = var.control_plane_nodes == null ? keys(var.hosts) : tolist(var.control_plane_nodes)
 
+  has_load_balancer = nonsensitive(sensitive(var.load_balancer_nodes == null ? var.virtual_ip != null : length(var.load_balancer_nodes) != 0))
+
+  load_balancer_nodes = nonsensitive(sensitive(
+    var.load_balancer_nodes != null ? var.load_balancer_nodes : toset(local.has_load_balancer ? local.control_plane_nodes : [])
+  ))
+
   # The addresses come from the variables, because the load balancer depends on the control plane.
   load_balancer_addresses = (
     var.virtual_ip != null ? [split("/", var.virtual_ip.address)[0]] :
-    [for name in var.load_balancer_nodes : coalesce(local.cluster_addresses[name], var.hosts[name].address)]
+    [for name in local.load_balancer_nodes : coalesce(local.cluster_addresses[name], var.hosts[name].address)]
   )
 
   additional_addresses = var.additional_virtual_ips == null ? [] : [for it in var.additional_virtual_ips : split("/", it.address)[0]]
@@ -128,7 +134,7 @@ resource "ha_preinstall" "control_plane" {
 
   # A migration prepares its hosts in an apply of its own. That is the time to learn that their containerd is too old.
   containerd = (
-    var.migrate_from != null && var.control_plane_as_nodes && var.node_pool.packages == null
+    var.migrate_from != null && local.has_control_plane_pool && var.node_pool.packages == null
     && try(var.node_pool.container_runtime.version, null) == null
   ) ? true : null
 }
@@ -143,16 +149,18 @@ resource "ha_control_plane" "this" {
   allow_outage_of    = var.allow_outage_of
 
   # `var.dns_addresses` must stay out of this, because it may depend on the control plane. The DNS record checks those addresses.
-  load_balancer = length(var.load_balancer_nodes) == 0 && var.dns_zone == null ? null : {
+  load_balancer = !local.has_load_balancer && var.dns_zone == null ? null : {
     port          = local.load_balancer_endpoints.port
     dns_zone      = var.dns_zone
     dns_addresses = var.dns_zone == null ? null : local.load_balancer_addresses
 
-    addresses = length(var.load_balancer_nodes) == 0 ? [] : concat(
+    addresses = !local.has_load_balancer ? [] : concat(
       local.load_balancer_endpoints.addresses, var.load_balancer_bind_address == null ? local.additional_addresses : []
     )
 
-    health_check_path        = var.load_balancer_health_check.protocol == "tcp" || length(var.load_balancer_nodes) == 0 ? null : coalesce(var.load_balancer_health_check.path, "/readyz")
+    service_addresses = local.has_load_balancer && var.service_through_load_balancer == null ? local.service_endpoints.addresses : null
+
+    health_check_path        = var.load_balancer_health_check.protocol == "tcp" || !local.has_load_balancer ? null : coalesce(var.load_balancer_health_check.path, "/readyz")
     health_check_server_name = var.load_balancer_health_check.server_name
   }
 
@@ -202,7 +210,7 @@ resource "ha_control_plane" "this" {
   shutdown_delay            = var.shutdown_delay
   restart_triggers          = var.restart_triggers
 
-  service_endpoints = var.service_endpoints == null && var.service_through_load_balancer ? local.service_endpoints : var.service_endpoints
+  service_endpoints = var.service_endpoints == null && var.service_through_load_balancer == true ? local.service_endpoints : var.service_endpoints
 
   audit_log          = var.audit_log
   encryption_at_rest = var.encryption_at_rest
@@ -263,7 +271,7 @@ resource "ha_control_plane" "this" {
       var.extra_sans,
       var.control_plane_certificates.extra_sans,
       local.additional_addresses,
-      anytrue([for it in local.pool_settings : it.api_proxy != null]) ? ["127.0.0.1", "localhost"] : [],
+      anytrue([for it in local.pool_proxies : it.is_set || it.is_default]) ? ["127.0.0.1", "localhost"] : [],
     )
   })
 
@@ -298,10 +306,10 @@ locals {
 
 # Installs the packages on new hosts while the control plane is being set up.
 resource "ha_preinstall" "load_balancer" {
-  count = length(var.load_balancer_nodes) == 0 ? 0 : 1
+  count = local.has_load_balancer ? 1 : 0
 
   name       = var.name
-  hosts      = { for name in var.load_balancer_nodes : name => var.hosts[name] if var.hosts[name].transport != "local" }
+  hosts      = { for name in local.load_balancer_nodes : name => var.hosts[name] if var.hosts[name].transport != "local" }
   lost_hosts = var.lost_hosts
 
   load_balancer = var.load_balancer_install == "never" ? null : {
@@ -314,7 +322,7 @@ resource "ha_preinstall" "load_balancer" {
 }
 
 resource "ha_load_balancer" "this" {
-  count = length(var.load_balancer_nodes) == 0 ? 0 : 1
+  count = local.has_load_balancer ? 1 : 0
 
   name         = var.name
   engine       = var.load_balancer_engine
@@ -333,7 +341,7 @@ resource "ha_load_balancer" "this" {
   )
 
   nodes = {
-    for name in var.load_balancer_nodes : name => {
+    for name in local.load_balancer_nodes : name => {
       host      = var.hosts[name]
       address   = local.cluster_addresses[name]
       interface = lookup(var.virtual_ip_interfaces, name, null)
@@ -377,7 +385,7 @@ resource "ha_dns_record" "this" {
   # If no node is serving, keep all addresses: the fault may be in the network between this machine and the nodes.
   records = [
     for it in local.addresses : it
-    if !contains(local.failed_addresses, it) || length(local.failed_addresses) == length(var.load_balancer_nodes)
+    if !contains(local.failed_addresses, it) || length(local.failed_addresses) == length(local.load_balancer_nodes)
   ]
 
   previous_names = var.previous_endpoints == null ? null : slice(local.dns_names, 1, length(local.dns_names))
@@ -454,7 +462,9 @@ resource "ha_node_pool" "this" {
   kubelet         = local.pool_settings[each.key].kubelet
   packages        = local.pool_settings[each.key].packages
   image_archives  = local.pool_settings[each.key].image_archives
-  api_proxy       = local.pool_settings[each.key].api_proxy
+
+  api_proxy            = local.pool_proxies[each.key].is_set ? { port = local.pool_proxies[each.key].port } : null
+  api_proxy_by_default = local.pool_proxies[each.key].is_default ? true : null
 
   container_runtime = local.pool_settings[each.key].container_runtime == null ? null : {
     version             = local.pool_runtimes[each.key].version
@@ -534,7 +544,7 @@ data "ha_control_plane_status" "this" {
 
 data "ha_load_balancer_status" "this" {
   # A count must not depend on a resource: during `terraform import`, those that are not in the state yet are unknown.
-  count = length(var.load_balancer_nodes) == 0 ? 0 : 1
+  count = local.has_load_balancer ? 1 : 0
 
   load_balancer = sensitive(ha_load_balancer.this[0].access)
 }

@@ -7,9 +7,11 @@ locals {
   control_plane_role = "node-role.kubernetes.io/control-plane"
   named_pools        = nonsensitive(sensitive(keys(var.node_pools)))
 
+  has_control_plane_pool = nonsensitive(sensitive(var.control_plane_as_nodes == null ? var.control_plane_runs_pods : var.control_plane_as_nodes))
+
   pool_names = toset(compact(concat(local.named_pools, [
     nonsensitive(sensitive(length(keys(var.nodes)))) == 0 ? "" : "workers",
-    nonsensitive(sensitive(var.control_plane_as_nodes)) ? "control-plane" : "",
+    local.has_control_plane_pool ? "control-plane" : "",
   ])))
 
   control_plane_node_settings = merge({ for name in local.host_names : name => {} }, var.control_plane_node_settings)
@@ -21,7 +23,7 @@ locals {
       control-plane = {
         nodes  = { for name in local.control_plane_nodes : name => merge(var.hosts[name], local.control_plane_node_settings[name]) }
         labels = { (local.control_plane_role) = "" }
-        taints = [{ key = local.control_plane_role, value = null, effect = "NoSchedule" }]
+        taints = [for it in [{ key = local.control_plane_role, value = null, effect = "NoSchedule" }] : it if !var.control_plane_runs_pods]
       }
     },
     { for pool in local.named_pools : pool => var.node_pools[pool] },
@@ -59,6 +61,17 @@ locals {
       { version = null, runc_version = null, cni_plugins_version = null, config = null, proxy = null, registries = null },
       it.container_runtime,
     )
+  }
+
+  # Without a virtual IP, only the proxy moves a kubelet at once. A CA of your own may forbid its address.
+  proxy_is_default = var.virtual_ip == null && 1 < length(local.control_plane_nodes) && var.migrate_from == null && var.ca == null
+
+  pool_proxies = {
+    for pool, it in local.pool_settings : pool => {
+      is_set     = it.api_proxy != null && merge({ enabled = null }, it.api_proxy).enabled != false
+      is_default = it.api_proxy == null && local.proxy_is_default
+      port       = merge({ port = null }, it.api_proxy).port
+    }
   }
 
   empty_registry = { mirrors = null, ca_certificate = null, username = null, password_wo_version = null }

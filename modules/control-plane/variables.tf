@@ -63,13 +63,12 @@ variable "hosts" {
 }
 
 variable "load_balancer_nodes" {
-  description = "Names of the `hosts` that run the load balancer. If it is empty, no load balancer is created."
+  description = "Names of the `hosts` that run the load balancer. If it is empty, no load balancer is created. Default: the control plane hosts if there is a `virtual_ip`, and otherwise none."
   type        = set(string)
-  default     = []
-  nullable    = false
+  default     = null
 
   validation {
-    condition     = length(setsubtract(var.load_balancer_nodes, keys(var.hosts))) == 0
+    condition     = length(setsubtract(coalesce(var.load_balancer_nodes, []), keys(var.hosts))) == 0
     error_message = "Every name in `load_balancer_nodes` must be a key of `hosts`."
   }
 }
@@ -86,19 +85,18 @@ variable "virtual_ip" {
   default = null
 
   validation {
-    condition     = var.virtual_ip == null || 2 <= length(var.load_balancer_nodes)
+    condition     = var.virtual_ip == null || 2 <= length(coalesce(var.load_balancer_nodes, var.control_plane_nodes, keys(var.hosts)))
     error_message = "`virtual_ip` requires at least two `load_balancer_nodes`."
   }
 }
 
 variable "service_through_load_balancer" {
-  description = "Sends the Service `kubernetes` through the load balancers in `load_balancer_nodes`, so that pods [find a working API server](../../docs/guides/failover.md#pods) as quickly as other clients. Network policies must then allow the load balancers' addresses. A change restarts the API servers, one at a time."
+  description = "Sends the Service `kubernetes` through the load balancers in `load_balancer_nodes`, so that pods [find a working API server](../../docs/guides/failover.md#pods) as quickly as other clients. Network policies must then allow the load balancers' addresses. A change restarts the API servers, one at a time. Default: `true` for a new cluster, unless its hosts are local or `auto_renew` is off. Any other cluster keeps its route."
   type        = bool
-  default     = false
-  nullable    = false
+  default     = null
 
   validation {
-    condition     = !var.service_through_load_balancer || length(var.load_balancer_nodes) != 0
+    condition     = var.service_through_load_balancer != true || var.virtual_ip != null || length(coalesce(var.load_balancer_nodes, [])) != 0
     error_message = "`service_through_load_balancer` requires `load_balancer_nodes`. For a load balancer of your own, set `service_endpoints` instead."
   }
 }
@@ -841,7 +839,7 @@ variable "virtual_ip_interfaces" {
   nullable    = false
 
   validation {
-    condition     = length(setsubtract(keys(var.virtual_ip_interfaces), var.load_balancer_nodes)) == 0
+    condition     = length(setsubtract(keys(var.virtual_ip_interfaces), coalesce(var.load_balancer_nodes, var.control_plane_nodes, keys(var.hosts)))) == 0
     error_message = "Every key of `virtual_ip_interfaces` must be listed in `load_balancer_nodes`."
   }
 }
@@ -853,7 +851,7 @@ variable "virtual_ip_priorities" {
   nullable    = false
 
   validation {
-    condition     = length(setsubtract(keys(var.virtual_ip_priorities), var.load_balancer_nodes)) == 0
+    condition     = length(setsubtract(keys(var.virtual_ip_priorities), coalesce(var.load_balancer_nodes, var.control_plane_nodes, keys(var.hosts)))) == 0
     error_message = "Every key of `virtual_ip_priorities` must be listed in `load_balancer_nodes`."
   }
 }
@@ -885,7 +883,7 @@ variable "dns_addresses" {
   }
 
   validation {
-    condition     = var.dns_zone == null || var.dns_addresses != null || 0 < length(var.load_balancer_nodes)
+    condition     = var.dns_zone == null || var.dns_addresses != null || var.virtual_ip != null || 0 < length(coalesce(var.load_balancer_nodes, []))
     error_message = "The DNS record in `dns_zone` has no address to point to. Set `load_balancer_nodes` or `dns_addresses`."
   }
 }
@@ -924,7 +922,23 @@ variable "dns_timeouts" {
 ## Nodes and maintenance
 
 variable "control_plane_as_nodes" {
-  description = "If `true`, the control plane hosts also join the cluster as tainted nodes, so that the API servers can reach webhooks and aggregated APIs that run in pods."
+  description = "If `true`, the control plane hosts also join the cluster as tainted nodes, so that the API servers can reach webhooks and aggregated APIs that run in pods. A cluster with workers needs a value. Default: `control_plane_runs_pods`."
+  type        = bool
+  default     = null
+
+  validation {
+    condition     = var.control_plane_as_nodes != null || var.control_plane_runs_pods || length(keys(var.nodes)) + length(keys(var.node_pools)) == 0
+    error_message = "A cluster with workers needs a value for `control_plane_as_nodes`. Set it to `true`: the control plane hosts then join as tainted nodes, so that the API servers reach webhooks and aggregated APIs in pods, such as those of cert-manager and metrics-server. With `false`, they reach none, and those hosts run no pods."
+  }
+
+  validation {
+    condition     = var.control_plane_as_nodes != false || !var.control_plane_runs_pods
+    error_message = "`control_plane_runs_pods` makes the control plane hosts nodes. Remove `control_plane_as_nodes = false`."
+  }
+}
+
+variable "control_plane_runs_pods" {
+  description = "If `true`, the control plane hosts are nodes without the control plane's taint, so that they run ordinary pods. On hosts that are nodes already, it changes only the taint."
   type        = bool
   default     = false
   nullable    = false
@@ -947,7 +961,7 @@ variable "control_plane_node_settings" {
 }
 
 variable "node_pool" {
-  description = "Settings for all Kubernetes nodes, with the same meaning as in `ha_node_pool`. `labels` and `taints` apply only to the workers in `nodes`. `version` defaults to `kubernetes_version`, and `drain_on_destroy` to `deletion_protection`. Passwords of registries go in `registry_passwords_wo`."
+  description = "Settings for all Kubernetes nodes, with the same meaning as in `ha_node_pool`. `labels` and `taints` apply only to the workers in `nodes`. `version` defaults to `kubernetes_version`, and `drain_on_destroy` to `deletion_protection`. With several API servers and no `virtual_ip`, a new pool has `api_proxy` unless you set `api_proxy = { enabled = false }`. Passwords of registries go in `registry_passwords_wo`."
   type = object({
     version          = optional(string)
     labels           = optional(map(string))
@@ -963,7 +977,7 @@ variable "node_pool" {
     network_addons   = optional(bool)
     kube_proxy       = optional(bool)
     coredns_version  = optional(string)
-    api_proxy        = optional(object({ port = optional(number) }))
+    api_proxy        = optional(object({ enabled = optional(bool), port = optional(number) }))
     timeouts         = optional(object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) }))
 
     kubelet = optional(object({

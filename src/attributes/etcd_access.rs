@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use planner::etcd::ClusterName;
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::model;
+use tfplugin::model::same_duration;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
@@ -31,6 +33,8 @@ model! {
         hosts: Value<BTreeMap<String, EtcdAccessHostModel>> = required().check(not_empty()),
         /// Generation of the last restore, or 0 if the cluster was never restored.
         generation: Value<i64> = optional(),
+        /// Election timeout of the members. Null unless it exceeds the 2 s for which an API server waits for etcd by default.
+        election_timeout: Value<Duration> = optional().same_when(same_duration),
     }
 }
 

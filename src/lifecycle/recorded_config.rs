@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value as Json, json};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
-use tfplugin::model::{Model, Timeouts, configured, format_duration};
+use tfplugin::model::{Model, Timeouts, configured, decode, format_duration};
 use tfplugin::schema::{Attribute, Nesting};
 use tfplugin::value::{Datum, Set, Value};
 
@@ -115,7 +115,17 @@ pub(crate) fn restored<M: Model>(
     let mut applied = record.applied.clone();
     applied.insert("name".to_owned(), record.name.as_str().into());
     let model = configured::<M>(&Json::Object(applied)).map_err(|errors| invalid_error(&errors))?;
-    if has_hosts(&model) { Ok(model) } else { Err(invalid_error(&Diagnostics::new())) }
+    if !has_hosts(&model) {
+        return Err(invalid_error(&Diagnostics::new()));
+    }
+    // The record has the provider's choices too, so what it leaves unset is null.
+    let mut values = model.encode_object();
+    for attribute in M::attributes().iter().filter(|it| it.rules.is_configurable()) {
+        if let Some(value) = values.get_mut(attribute.name).filter(|it| it.is_unknown()) {
+            *value = Datum::Null;
+        }
+    }
+    decode(&Datum::Map(values))
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@ use tfplugin::docs::contract;
 use crate::repository;
 
 /// Path prefixes of the attributes that the module deliberately does not set, each with the reason.
-const LEFT_OUT: [(&str, &str); 10] = [
+const LEFT_OUT: [(&str, &str); 11] = [
+    ("ha_node_pool.default_containerd_version", "`container_runtime.version` selects a release"),
     ("ha_machines.recovery", "the module passes `recover_from`, which is checked"),
     (
         "ha_control_plane.migrate_from.zone",
@@ -26,7 +27,8 @@ const LEFT_OUT: [(&str, &str); 10] = [
 ];
 
 /// Expressions that reach a variable through local values, each with a variable that has the same fields.
-const INDIRECT: [(&str, &str); 5] = [
+const INDIRECT: [(&str, &str); 6] = [
+    ("local.pool_proxies[each.key]", "var.node_pool.api_proxy"),
     ("local.pool_settings[pool]", "var.node_pool"),
     ("local.pool_settings[each.key]", "var.node_pool"),
     ("local.pool_runtimes[each.key]", "var.node_pool.container_runtime"),

@@ -23,6 +23,7 @@ mod concurrent_applies;
 mod control_plane;
 mod control_plane_faults;
 mod control_plane_upgrades;
+mod defaults;
 mod demo;
 mod dns_failover;
 mod edits;

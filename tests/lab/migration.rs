@@ -338,9 +338,7 @@ mod soak {
 
         it.edit(|text| {
             let is_lax = |line: &&str| {
-                ["anonymous_paths", "disable_admission", "extend-token"]
-                    .iter()
-                    .any(|it| line.contains(it))
+                ["anonymous_paths", "disable_admission"].iter().any(|it| line.contains(it))
             };
             text.lines().filter(|it| !is_lax(it)).flat_map(|it| [it, "\n"]).collect()
         });

@@ -17,6 +17,7 @@ pub mod recovery;
 pub mod renewal;
 pub mod service;
 pub mod size;
+pub mod stored_object;
 pub mod supervisor_log;
 pub mod text;
 pub mod wal;

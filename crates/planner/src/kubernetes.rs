@@ -55,6 +55,7 @@ api_types! {
     /// A reference to the owner of an object.
     pub struct OwnerReference {
         pub kind: String,
+        pub name: String,
         /// True if the owner replaces the object when it is deleted.
         pub controller: bool,
     }
@@ -84,6 +85,13 @@ api_types! {
     /// The status of a Pod.
     pub struct PodStatus {
         pub phase: Phase,
+        pub conditions: Vec<PodCondition>,
+    }
+
+    /// One aspect of the state of a Pod.
+    pub struct PodCondition {
+        pub r#type: String,
+        pub status: String,
     }
 
     /// A DaemonSet.
@@ -154,6 +162,18 @@ impl Pod {
     pub fn controller(&self) -> Option<&str> {
         let owners = &self.metadata.owner_references;
         owners.iter().find(|it| it.controller).map(|it| it.kind.as_str())
+    }
+
+    /// Returns the namespace and the name of the pod's DaemonSet, if it has one.
+    pub fn daemon_set(&self) -> Option<String> {
+        let mut owners = self.metadata.owner_references.iter();
+        let owner = owners.find(|it| it.controller && it.kind == "DaemonSet")?;
+        Some(format!("{}/{}", self.metadata.namespace, owner.name))
+    }
+
+    /// Returns true if the pod is Ready.
+    pub fn is_ready(&self) -> bool {
+        self.status.conditions.iter().any(|it| it.r#type == "Ready" && it.status == "True")
     }
 
     /// Returns true if the pod is the API's copy of a static pod.

@@ -10,6 +10,7 @@ pub mod control_plane;
 pub mod dns;
 pub mod endpoint;
 pub mod etcd;
+pub mod extensions;
 pub mod hcl;
 pub mod health;
 pub mod host;

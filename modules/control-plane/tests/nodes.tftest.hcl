@@ -13,7 +13,8 @@ variables {
   hosts              = { a = { address = "127.20.0.21" } }
   addresses          = { a = "192.0.2.21" }
 
-  recovery_recipients = []
+  recovery_recipients    = []
+  control_plane_as_nodes = false
 }
 
 run "plans_no_pool_without_nodes" {
@@ -210,4 +211,55 @@ run "rejects_worker_with_name_of_control_plane_node" {
   }
 
   expect_failures = [ha_node_pool.this]
+}
+
+run "plans_defaults_for_failover_with_virtual_ip" {
+  command = plan
+
+  variables {
+    endpoint                = "192.0.2.100:6443"
+    virtual_ip              = { address = "192.0.2.100/24", router_id = 71 }
+    hosts                   = { a = { address = "127.20.0.21" }, b = { address = "127.20.0.22" } }
+    addresses               = { a = "192.0.2.21", b = "192.0.2.22" }
+    etcd_members            = ["a"]
+    control_plane_as_nodes  = null
+    control_plane_runs_pods = true
+  }
+
+  assert {
+    condition     = keys(ha_load_balancer.this[0].nodes) == tolist(["a", "b"])
+    error_message = "The control plane hosts are not the load balancers."
+  }
+
+  assert {
+    condition     = ha_control_plane.this.service_endpoints.addresses == tolist(["192.0.2.100"])
+    error_message = "The Service `kubernetes` of a new cluster does not lead to the virtual IP."
+  }
+
+  assert {
+    condition     = length(ha_node_pool.this["control-plane"].taints) == 0 && ha_node_pool.this["control-plane"].api_proxy == null
+    error_message = "The control plane hosts have a taint, or a proxy next to the virtual IP."
+  }
+}
+
+run "plans_proxy_without_virtual_ip" {
+  command = plan
+
+  variables {
+    hosts        = { a = { address = "127.20.0.21" }, b = { address = "127.20.0.22" } }
+    addresses    = { a = "192.0.2.21", b = "192.0.2.22", w1 = "192.0.2.31", w2 = "192.0.2.32" }
+    etcd_members = ["a"]
+    nodes        = { w1 = { address = "127.20.0.31" } }
+    node_pools   = { direct = { nodes = { w2 = { address = "127.20.0.32" } }, api_proxy = { enabled = false } } }
+  }
+
+  assert {
+    condition     = ha_node_pool.this["workers"].api_proxy.port == 7445 && ha_node_pool.this["direct"].api_proxy == null
+    error_message = "A new pool has no proxy, or one has it although it has opted out."
+  }
+
+  assert {
+    condition     = contains(ha_control_plane.this.certificates.extra_sans, "127.0.0.1")
+    error_message = "The certificates of the API servers lack the address of the proxy."
+  }
 }

@@ -14,6 +14,8 @@ variables {
   }
 
   recovery_recipients = []
+
+  control_plane_as_nodes = false
 }
 
 run "rejects_invalid_values" {
@@ -127,4 +129,15 @@ run "rejects_reserved_pool_name" {
   }
 
   expect_failures = [var.node_pools]
+}
+
+run "asks_whether_control_plane_hosts_are_nodes" {
+  command = plan
+
+  variables {
+    nodes                  = { w1 = { address = "127.20.0.31" } }
+    control_plane_as_nodes = null
+  }
+
+  expect_failures = [var.control_plane_as_nodes]
 }

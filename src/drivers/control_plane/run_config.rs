@@ -51,6 +51,8 @@ pub struct RunConfig {
     pub recovery: Option<Recovery>,
     /// The inputs for the bundle in etcd. `None` if the user has given a bundle, or if this run cannot need one.
     pub etcd_recovery: Option<EtcdRecovery>,
+    /// True if the data in etcd decides whether the Service `kubernetes` gets the desired endpoints.
+    pub is_route_open: bool,
     /// The hosts in `migrate_from`, if this run creates the control plane.
     pub old_hosts: Option<Vec<Target>>,
     /// The etcd cluster that stores the objects.

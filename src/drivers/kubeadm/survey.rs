@@ -10,9 +10,8 @@ use base64::prelude::BASE64_STANDARD;
 use clients::kubernetes::{Api, Credentials};
 use host::Host;
 use planner::control_plane::Component;
-use planner::kubeadm::{
-    Addons, EXTENSIONS, Migration, Need, OldHost, Source, StaticPod, parse, translate,
-};
+use planner::extensions::EXTENSIONS;
+use planner::kubeadm::{Addons, Migration, Need, OldHost, Source, StaticPod, parse, translate};
 use planner::kubernetes::{ConfigMap, Pod};
 use planner::node_pool::node::Node;
 use planner::yaml;

@@ -63,6 +63,8 @@ pub struct RunConfig {
     pub own: OwnedResource,
     /// Settings of the kubelet and containerd.
     pub settings: Settings,
+    /// True while a new pool may still choose a containerd release in place of the package.
+    pub may_choose_runtime: bool,
     /// Labels and taints of the Node objects.
     pub registration: Registration,
     /// The other names of the pool that its Kubernetes objects may still have, during or after a change of `name`.
@@ -227,6 +229,7 @@ impl World for Pool<'_> {
         if self.config.own.resumes(self.observations.values().filter_map(|it| it.marker.as_ref())) {
             self.observe_hosts().await;
         }
+        self.keep_chosen_runtime().await;
         self.update_started_health().await;
         for (key, sandbox) in &self.sandboxes {
             if let Some(it) = self.observations.get_mut(key) {

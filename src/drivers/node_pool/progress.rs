@@ -145,8 +145,8 @@ impl Pool<'_> {
         found.await.ok().flatten().unwrap_or_default()
     }
 
-    /// Returns the time for which the run waits for a kubelet whose writes are refused.
-    fn patience(&self, is_drained: bool) -> Duration {
+    /// Returns the time for which the run waits for a kubelet whose writes are refused, or for the pods of its DaemonSets.
+    pub(super) fn patience(&self, is_drained: bool) -> Duration {
         if is_drained {
             self.config.drain.timeout.clamp(REFUSAL_TIMEOUT, START_TIMEOUT)
         } else if self.postponed.iter().any(|it| it.action == Action::Start) {

@@ -17,6 +17,7 @@ pub struct NodePoolRecord {
     pub control_plane: AccessObject,
     pub packages: Option<Vec<String>>,
     container_runtime: Option<ContainerRuntime>,
+    default_containerd_version: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -31,6 +32,8 @@ impl RecordType for NodePoolRecord {
 impl NodePoolRecord {
     /// Returns true if containerd comes from a release, and not from the distribution's packages.
     pub fn has_runtime_release(&self) -> bool {
-        self.container_runtime.as_ref().is_some_and(|runtime| runtime.version.is_some())
+        let has_default = self.default_containerd_version.is_some() && self.packages.is_none();
+        has_default
+            || self.container_runtime.as_ref().is_some_and(|runtime| runtime.version.is_some())
     }
 }

@@ -137,6 +137,10 @@ pub(super) fn all() -> Vec<String> {
     let advisories = vec![
         Advisory::Clock(s("c"), Offset(-7_200_000_000)),
         Advisory::FullDisk(s("c")),
+        Advisory::UnreachedExtensions {
+            hosts: vec![s("a"), s("b")],
+            extensions: vec![s("the webhook cert-manager")],
+        },
         Advisory::UnwritableAuditLog(s("b")),
         Advisory::DeletedAuditLog(s("c")),
         Advisory::BlockedAddress {

@@ -138,6 +138,7 @@ fn failed_applies() -> Vec<Diagnostic> {
         Refusal::NoPodRange(3, 2),
         Refusal::NotReady(w1(), s("kubelet.service is not running")),
         Refusal::NoSandbox(w1(), s("failed to start shim")),
+        Refusal::BrokenDaemons(w1(), vec![s("kube-flannel/kube-flannel-ds")]),
         Refusal::NoSandboxOnNewNode(w1(), s("failed to start shim")),
         Refusal::ProviderId(w1(), s("hcloud://1")),
         Refusal::NoApiAtDestroy,

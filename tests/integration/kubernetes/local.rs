@@ -229,6 +229,7 @@ impl Local {
             programs: self.programs(Project::Kubernetes),
             recovery: None,
             etcd_recovery: None,
+            is_route_open: false,
             etcd: self.etcd.clone(),
             desired,
         }
@@ -440,7 +441,7 @@ fn spec() -> Spec {
         name: "prod".parse().unwrap(),
         version: KUBERNETES.as_str().parse().unwrap(),
         endpoint: "api.example.test:6443".parse().unwrap(),
-        etcd: Etcd { endpoints: Vec::new(), generation: 0 },
+        etcd: Etcd { endpoints: Vec::new(), generation: 0, election_timeout: None },
         route: planner::control_plane::Route::Direct,
         service_endpoints: [].into(),
         restart_triggers: BTreeMap::new(),

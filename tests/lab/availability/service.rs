@@ -7,6 +7,7 @@ use harness::lab::stacked::{BACKUP, RESTORE, Stacked};
 
 use crate::running_apply::{during, kill_provider};
 
+const OFF: &str = "service_through_load_balancer = false";
 const ON: &str = "service_through_load_balancer = true";
 
 /// Waits until both objects of the Service have exactly these addresses.
@@ -33,8 +34,11 @@ mod soak {
         let configure = |more: &str| {
             on.configure(&[0, 1], &[], &format!("etcd_members = [\"h0\"]\n{BACKUP}\n{more}"));
         };
-        configure("");
+        configure(OFF);
         at.apply();
+        leads_to(&on, &servers);
+        configure("");
+        at.apply_until_clean();
         leads_to(&on, &servers);
 
         // The provider dies at the restart of the last API server that publishes its own address.
@@ -70,7 +74,7 @@ mod soak {
         at.apply_until_clean();
         leads_to(&on, &[&moved]);
 
-        fs::write(at.path("main.tf"), config.replace(ON, "")).unwrap();
+        fs::write(at.path("main.tf"), config.replace(ON, OFF)).unwrap();
         at.apply_until_clean();
         leads_to(&on, &servers);
     }

@@ -185,7 +185,8 @@ module "cluster" {{
   kubernetes_version = "{KUBERNETES}"
   endpoint           = "{virtual_ip}:6443"
 
-  recovery_recipients = []
+  recovery_recipients    = []
+  control_plane_as_nodes = false
 
   hosts               = {{ for key in ["a", "b", "c"] : key => local.hosts[key] }}
   nodes               = {{ for key in ["d", "e"] : key => local.hosts[key] }}

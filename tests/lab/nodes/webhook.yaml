@@ -7,7 +7,7 @@ apiVersion: v1
 kind: Pod
 metadata: { name: webhook, labels: { app: webhook } }
 spec:
-  nodeName: w2
+  nodeName: $NODE
   containers:
     - { name: webhook, image: "$IMAGE", args: [webhook, /tls/certificate, /tls/key], volumeMounts: [{ name: tls, mountPath: /tls }] }
   volumes: [{ name: tls, secret: { secretName: webhook } }]

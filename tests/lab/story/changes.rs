@@ -53,7 +53,9 @@ pub(super) fn takes_over(story: &mut Story) {
         story.assert_whole();
     }
     let status = story.cluster.until_healthy(RECOVERY).prints("snapshots are only on the hosts");
-    assert_eq!(status.text.matches("advice").count(), 1, "{}", status.text);
+    // The users have an aggregated API, and the cluster has no nodes.
+    let status = status.prints("cannot reach the aggregated API v1beta1.metrics.k8s.io");
+    assert_eq!(status.text.matches("advice").count(), 2, "{}", status.text);
 }
 
 /// Returns the local addresses of the clients' connections to the virtual IP, beginning with those that have sent the least.

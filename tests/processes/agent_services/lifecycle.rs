@@ -48,6 +48,8 @@ async fn starts_and_stops_service() {
     assert!((0..60_000_000_000).contains(&(facts.clock - started)), "{started}");
     assert_eq!(environment["RUNTIME_DIRECTORY"].len(), 32, "a digest in place of the value");
     let arguments = vec!["600".to_owned()];
+    let agent_api::Unit { cpu_milliseconds, read_bytes, .. } = facts.units[0];
+    let unit = agent_api::Unit { cpu_milliseconds, read_bytes, ..unit };
     let expected = agent_api::Unit { arguments, process_id, started, environment, ..unit };
     assert_eq!((facts.systemd, facts.units), (false, vec![expected]));
     assert_eq!(host.running().len(), 3, "a supervisor, the program, and what it started");

@@ -29,6 +29,16 @@ impl Api {
         ask("commit a test transaction", self.0.kv_client().txn(transaction)).await.map(drop)
     }
 
+    /// Returns the value of a key, or `None` if it does not exist.
+    ///
+    /// # Errors
+    /// The call fails or times out, or the cluster has no quorum.
+    #[boxed]
+    pub async fn value(&self, key: &str) -> Result<Option<Vec<u8>>, CallError> {
+        let found = ask("read a key", self.0.kv_client().get(key, None)).await?;
+        Ok(found.kvs().first().map(|it| it.value().to_vec()))
+    }
+
     /// Returns true if any key exists below `path`, using a linearizable read.
     ///
     /// # Errors

@@ -45,6 +45,13 @@ pub enum Advisory {
     ShortHistory(Vec<String>),
     /// The Service `kubernetes` leads straight to the API servers. That matters only in a cluster with nodes.
     DirectService,
+    /// The API servers on some hosts cannot reach Services, because those hosts are not nodes.
+    UnreachedExtensions {
+        /// The hosts.
+        hosts: Vec<String>,
+        /// The webhooks and aggregated APIs that are in Services.
+        extensions: Vec<String>,
+    },
     /// The control plane has no `recovery_recipients`.
     NoRecoveryBundle,
     /// The last apply of the control plane has left this work, for this cause. A plan shows it as drift.
@@ -82,6 +89,7 @@ impl Advisory {
             | Self::LocalSnapshots
             | Self::ShortHistory(_)
             | Self::DirectService
+            | Self::UnreachedExtensions { .. }
             | Self::NoRecoveryBundle
             | Self::PostponedWork(..)
             | Self::ClearedAlarm(_)
@@ -131,6 +139,9 @@ impl Advisory {
             }
             Self::DirectService => {
                 "If a host dies, their watches wait 45 s. Set `service_through_load_balancer = true` in the module, or `service_endpoints`."
+            }
+            Self::UnreachedExtensions { .. } => {
+                "Requests that need them fail, and a webhook with `failurePolicy: Ignore` is skipped. Set `control_plane_as_nodes = true` in the module, unless your network routes Services to those hosts."
             }
             Self::PostponedWork(work, _) => work.advice(),
             Self::ClearedAlarm(_) => {
@@ -185,6 +196,12 @@ impl fmt::Display for Advisory {
             Self::DirectService => {
                 f.write_str("pods reach the API servers without the load balancers")
             }
+            Self::UnreachedExtensions { hosts, extensions } => write!(
+                f,
+                "the API servers on {} cannot reach {}, because their hosts are not nodes",
+                List(hosts),
+                List(extensions)
+            ),
             Self::PostponedWork(work, cause) => {
                 write!(f, "{work}. {}", cause.trim_end_matches('.'))
             }

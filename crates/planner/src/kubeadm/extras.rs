@@ -29,17 +29,16 @@ const USUAL: &[&str] = &[
     "--requestheader-extra-headers-prefix=X-Remote-Extra-",
     "--requestheader-group-headers=X-Remote-Group",
     "--requestheader-username-headers=X-Remote-User",
-    "--service-account-extend-token-expiration=false",
+    "--service-account-extend-token-expiration=true",
     "--service-account-lookup=true",
     "--tls-min-version=VersionTLS12",
     "--use-service-account-credentials=true",
 ];
 
 /// The defaults of Kubernetes that the provider changes, and that workloads or nodes may notice.
-const UPSTREAM_DEFAULTS: [(Component, &str, &str); 4] = [
+const UPSTREAM_DEFAULTS: [(Component, &str, &str); 3] = [
     (Component::ApiServer, "allow-privileged", "false"),
     (Component::ApiServer, "enable-bootstrap-token-auth", "false"),
-    (Component::ApiServer, "service-account-extend-token-expiration", "true"),
     (Component::ControllerManager, "allocate-node-cidrs", "false"),
 ];
 

@@ -28,10 +28,10 @@ use time::OffsetDateTime;
 pub use self::addons::Addons;
 pub use self::cluster::ClusterConfiguration;
 pub use self::cutover::{Obstacle, check_snapshot, still_running};
-pub use self::extensions::{EXTENSIONS, Extension};
 pub use self::output::{BUNDLE, Options, REPORT, SNAPSHOT};
 pub use self::static_pod::{MANIFESTS, StaticPod};
 use crate::control_plane::{Component, NamedKey};
+use crate::extensions::Extension;
 use crate::hcl::Hcl;
 
 /// Everything that was read from a kubeadm cluster. It does not implement `Debug`, because files may hold secrets.

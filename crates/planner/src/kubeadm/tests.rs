@@ -90,7 +90,6 @@ fn keeps_behaviour_of_kubeadm() {
             r#"etcd_extra_args = ["--metrics=extensive"] endpoint = "api.test:6443""#,
             r#"extra_sans = ["other.test"] verify_kubelet_certificates = false service_account_issuer = "https://a.test""#,
             r#"anonymous_paths = ["*"] disable_admission_plugins = ["DenyServiceExternalIPs", "EventRateLimit"] audit_log = false"#,
-            r#"api_server = { extra_args = ["--service-account-extend-token-expiration=true"] }"#,
             r#"migrate_from = { cp1 = { address = "10.0.0.1" } }"#,
         ],
     );

@@ -5,6 +5,9 @@ use super::{KnownProcess, Launch, Launched, Launches};
 /// The flags in which a process of those releases may differ from the launch of its settings.
 const CHANGED_FLAGS: [&str; 1] = ["--etcd-servers="];
 
+/// The argument that those releases gave every API server, unless the user had set that flag.
+pub const DROPPED_ARGUMENT: &str = "--service-account-extend-token-expiration=false";
+
 impl<S: Clone> Launched<S> {
     /// Assumes that a service without a record has the settings of `launch`. The caller has found them in the files or in the record of
     /// the resource. The command and the variables of the process are then compared as usual.
@@ -23,6 +26,9 @@ impl<S: Clone> Launched<S> {
                 assumed.clone_from(actual);
             }
         }
+        launch
+            .arguments
+            .extend(process.arguments.iter().find(|it| *it == DROPPED_ARGUMENT).cloned());
         let mut settings_files = launch.files.keys().filter(|path| !path.ends_with(".service"));
         let is_doubtful = is_doubtful || settings_files.any(|path| process.is_older_than(path));
         let known =

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use sha256::{Sha256, hex};
 
+pub use self::migration::DROPPED_ARGUMENT;
 pub use self::process::{Deviation, DropIn, FileFacts, Process};
 
 /// Returns the digest that stands for a secret or a large text in a record.

@@ -54,6 +54,12 @@ pub enum Refusal {
         "{0} cannot start pods after its restart, so it stays cordoned and no further nodes are drained. Undo the change to the pool or repair the host, and apply again. To accept the node as it is, run `kubectl uncordon {0}` before the apply. The test sandbox failed with: {1}"
     )]
     NoSandbox(Name, String),
+    /// The pods of these DaemonSets did not become Ready again on a changed node.
+    #[error(
+        "the pods of these DaemonSets were Ready on {0} before its change, and are not Ready any more: {pods}. The node stays cordoned, and no further nodes are drained. `kubectl describe` of such a pod shows the cause. Undo the change to the pool or repair the pods, and apply again. To accept the node as it is, run `kubectl uncordon {0}` before the apply",
+        pods = List(.1)
+    )]
+    BrokenDaemons(Name, Vec<String>),
     /// A new node failed the sandbox test that precedes a drain. The second field is the error of the container runtime.
     #[error(
         "the new node {0} cannot start pods, so no further nodes are drained. Correct `container_runtime`, repair the host or remove {0} from `nodes`, and apply again. The test sandbox failed with: {1}"
@@ -92,6 +98,7 @@ impl Refusal {
             Self::NoPodRange(..) => "Too few pod address ranges are free",
             Self::NotReady(..) => "A node did not become ready",
             Self::NoSandbox(..) | Self::NoSandboxOnNewNode(..) => "A node cannot start pods",
+            Self::BrokenDaemons(..) => "The change of a node has broken its pods",
             Self::Unreachable(_) => "Hosts of the node pool are unreachable",
             Self::UnreachableAtDestroy(_) => "Unreachable hosts block the destroy of the node pool",
         }

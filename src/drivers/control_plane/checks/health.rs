@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use planner::control_plane::Component;
+use planner::extensions::{EXTENSIONS, Extension};
 use planner::health::{Advisory, Expiring, Fault, Health, Problem};
 use planner::host::Placement;
 use planner::name::{ClusterName, Name};
@@ -24,6 +26,9 @@ use crate::engine::{Fleet, FleetKey};
 
 /// The time limit for the check of a leader. A busy API server may throttle its requests for longer.
 const LEADER_LIMIT: Duration = Duration::from_secs(22);
+
+/// The time limit for the lists of webhooks and aggregated APIs, which lead only to advice.
+const EXTENSIONS_LIMIT: Duration = Duration::from_secs(3);
 
 /// Returns the units of the API server, the controller manager, the scheduler, the renewal of certificates and the etcd proxy.
 pub(crate) fn units(name: &ClusterName) -> [String; 5] {
@@ -77,10 +82,12 @@ pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> (Healt
         health.topology.reached.extend(node.etcd.answering().filter(|it| Some(*it) != own));
     }
     let all: Vec<_> = nodes().collect();
-    let ((controller_manager, of_managers), (leading_scheduler, of_schedulers)) = tokio::join!(
+    let ((controller_manager, of_managers), (leading_scheduler, of_schedulers), unreached) = tokio::join!(
         check_leader(&all, (Component::ControllerManager, &manager), by),
-        check_leader(&all, (Component::Scheduler, &scheduler), by)
+        check_leader(&all, (Component::Scheduler, &scheduler), by),
+        timeout_at(by.min(Instant::now() + EXTENSIONS_LIMIT), unreached_extensions(&all))
     );
+    health.advisories.extend(unreached.ok().flatten());
     health.problems.extend(of_managers.into_iter().chain(of_schedulers));
     let serving = [&manager, &scheduler].map(|it| health.serving(&[&server, it]));
     let mut reliable = serving.into_iter().min().unwrap_or_default();
@@ -112,6 +119,20 @@ pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> (Healt
     };
     let nodes = access.nodes.keys().map(node_report).collect();
     (health, Report { nodes, controller_manager, scheduler: leading_scheduler })
+}
+
+/// Returns advice if the cluster has webhooks or aggregated APIs that some API servers cannot reach.
+async fn unreached_extensions(nodes: &[(&Name, &Node)]) -> Option<Advisory> {
+    let cut_off = || nodes.iter().filter(|(_, node)| !node.reaches_pods);
+    let api = cut_off().find_map(|(_, node)| node.api.as_ref())?;
+    let lists = try_join_all(EXTENSIONS.map(|path| api.list::<Extension>(path, ""))).await.ok()?;
+    let in_services = lists.iter().flatten().filter(|it| it.is_in_service());
+    let extensions: Vec<_> = in_services.map(ToString::to_string).collect();
+    if extensions.is_empty() {
+        return None;
+    }
+    let hosts = cut_off().map(|(name, _)| name.to_string()).collect();
+    Some(Advisory::UnreachedExtensions { hosts, extensions })
 }
 
 /// Returns the leader of a controller. If it has none, adds that problem on each host whose controller has no other outage.

@@ -5,12 +5,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use clients::kubernetes::{Api, Binding, Credentials, names_admission};
-use host::messages::{FactsRequest, file};
+use host::messages::{FactsReply, FactsRequest, file};
 use host::{Host, HostError};
 use planner::control_plane::{CaKind, ClusterWork, Component, Layout, Route};
 use planner::health::{Advisory, Evidence, Expiring, Expiry, Fault, Problem};
 use planner::host::{Metrics, Placement};
 use planner::name::ClusterName;
+use planner::node_pool::paths;
 use planner::undecryptable::UndecryptableSecret;
 use time::OffsetDateTime;
 use tokio::time::timeout;
@@ -35,6 +36,7 @@ use crate::engine::chain;
 const VERSION_LIMIT: Duration = Duration::from_secs(3);
 
 /// The results of one host.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Node {
     pub(super) problems: Vec<Problem>,
     pub(super) advice: Option<Problem>,
@@ -54,6 +56,8 @@ pub(super) struct Node {
     pub(super) exited: BTreeSet<Component>,
     pub(super) has_recipients: bool,
     pub(super) has_service_endpoints: bool,
+    /// True if the host is a node, or the API server has a route of its own to pods.
+    pub(super) reaches_pods: bool,
     /// The work that the last apply has postponed, each with its cause.
     pub(super) postponed: BTreeMap<ClusterWork, String>,
 }
@@ -74,6 +78,15 @@ impl Administrators {
     }
 }
 
+fn reaches_pods(facts: &FactsReply, arguments: &[String]) -> bool {
+    let is_node = facts
+        .files
+        .iter()
+        .any(|it| it.path == paths::KUBELET_UNIT && it.kind() != file::Kind::Absent);
+    let own_routes = ["--egress-selector-config-file", "--enable-aggregator-routing"];
+    is_node || own_routes.iter().any(|it| flag(arguments, it).is_some())
+}
+
 pub(super) struct NodeCheck<'a> {
     pub(super) key: &'a str,
     pub(super) host: &'a Host,
@@ -91,7 +104,11 @@ impl NodeCheck<'_> {
         credentials: Option<&Credentials>,
     ) -> Result<Node, HostError> {
         let units = units(self.name);
-        let request = FactsRequest { units: units.to_vec(), ..FactsRequest::default() };
+        let request = FactsRequest {
+            units: units.to_vec(),
+            files: vec![paths::KUBELET_UNIT.into()],
+            ..FactsRequest::default()
+        };
         let services = Services::read(self.key, self.host, request).await?;
         let process = services.facts.units.iter().find(|it| it.name == units[0]);
         let arguments = process.map(|it| it.arguments.as_slice()).unwrap_or_default();
@@ -175,6 +192,7 @@ impl NodeCheck<'_> {
                 .collect(),
             has_recipients,
             has_service_endpoints: self.applied.has_service_endpoints(),
+            reaches_pods: reaches_pods(&services.facts, arguments),
             postponed: journal?.unwrap_or_default().postponed,
         })
     }

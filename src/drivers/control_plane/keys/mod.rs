@@ -20,7 +20,7 @@ use base64::prelude::BASE64_STANDARD;
 use host::{File, HostError};
 use planner::control_plane::{CaKind, Component, Encryption, EncryptionKey, KeysId};
 use planner::pki::{Digest, Found, Seen};
-use rcgen::KeyPair;
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256};
 use sha256::{Sha256, hex};
 
 use super::layout::user;
@@ -152,13 +152,8 @@ impl ControlPlane<'_> {
             let layout = &layouts[&key];
             let (server, manager) =
                 (user(Component::ApiServer), user(Component::ControllerManager));
-            let own = |file: &str, content: &[u8], user: &str| File {
-                path: layout.pki(file),
-                content: content.to_vec(),
-                mode: 0o600,
-                user: user.to_owned(),
-                group: user.to_owned(),
-            };
+            let own =
+                |file: &str, content: &[u8], user| private_file(layout.pki(file), content, user);
             let open = |file: &str, content: &[u8]| File { mode: 0o644, ..own(file, content, "") };
             let mut files = vec![
                 own("sa.key", &accounts, server),
@@ -200,9 +195,10 @@ impl ControlPlane<'_> {
                 return Err(self.key_error("no node has the service account key".to_owned()));
             };
             let (one, layouts) = (BTreeSet::from([first.clone()]), &self.layouts);
-            let user = user(Component::ApiServer);
+            let pem = generate_account_key().map_err(|it| self.key_error(it))?.serialize_pem();
             let made = self.fleet.some(&one, async |key, host| {
-                host.make_key(&layouts[&key].pki("sa.key"), (user, user)).await
+                let owner = user(Component::ApiServer);
+                host.put(private_file(layouts[&key].pki("sa.key"), pem.as_bytes(), owner)).await
             });
             most_severe(made.await)?;
             first
@@ -232,6 +228,19 @@ impl ControlPlane<'_> {
             (self.run_config.called.clone(), "distribute the keys to the nodes".to_owned());
         HostError::Failed { host, call, reason }
     }
+}
+
+/// Describes a file that only `user` may read.
+fn private_file(path: String, content: &[u8], user: &str) -> File {
+    let user = user.to_owned();
+    File { path, content: content.to_vec(), mode: 0o600, group: user.clone(), user }
+}
+
+/// Generates a key that signs service account tokens. It is RSA, because some systems verify only RS256, such as Microsoft Entra.
+pub(super) fn generate_account_key() -> Result<KeyPair, String> {
+    // The tests on simulated hosts need thousands of keys, and an RSA key takes a tenth of a second.
+    let algorithm = if cfg!(test) { &PKCS_ECDSA_P256_SHA256 } else { &PKCS_RSA_SHA256 };
+    KeyPair::generate_for(algorithm).map_err(|it| it.to_string())
 }
 
 /// Generates a random 32-byte key.

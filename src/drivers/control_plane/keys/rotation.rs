@@ -3,10 +3,9 @@
 use host::{File, HostError, Locked};
 use planner::control_plane::{AccountKey, ClusterWork, Facts, Keyring, Phase};
 use planner::name::Name;
-use rcgen::KeyPair;
 use serde::{Deserialize, Serialize};
 
-use super::{derive_public_key, generate_encryption_key};
+use super::{derive_public_key, generate_account_key, generate_encryption_key};
 use crate::drivers::control_plane::{ControlPlane, HostLayout, PostponedWork};
 use crate::engine::most_severe;
 
@@ -88,7 +87,7 @@ impl ControlPlane<'_> {
                 let private = String::from_utf8_lossy(&first).into_owned();
                 keyring.account_keys.insert(1, AccountKey { private, public });
             }
-            let key = KeyPair::generate().map_err(|it| self.key_error(it.to_string()))?;
+            let key = generate_account_key().map_err(|it| self.key_error(it))?;
             let key = AccountKey { private: key.serialize_pem(), public: key.public_key_pem() };
             keyring.account_keys.insert(newest.service_account_key, key);
         }

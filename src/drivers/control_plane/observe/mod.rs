@@ -7,6 +7,7 @@ pub(super) mod encryption;
 pub(super) mod host_facts;
 pub(super) mod readiness;
 pub(super) mod running;
+mod service_route;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -54,6 +55,8 @@ pub(super) const LEAVES: [(&str, CaKind); 6] = [
 #[derive(Clone, Debug)]
 pub struct HostObservation {
     pub(super) facts: Facts,
+    /// True if the run sends the Service `kubernetes` through the load balancers.
+    pub has_service_endpoints: bool,
     pub(super) pki: BTreeMap<CaKind, Seen>,
     /// The trusted certificates of the cluster CA and the front proxy CA, in PEM.
     pub(super) cas: BTreeMap<CaKind, Vec<u8>>,
@@ -367,6 +370,7 @@ fn assemble(
         pki,
         cas,
         keyring,
+        has_service_endpoints: !run_config.desired.service_endpoints.is_empty(),
         has_accounts: matches!(accounts, Found::Is(_)),
         encryption: (layout.encryption(), encryption),
         has_desired_issuers: raw.has_desired_issuers()?,

@@ -1,5 +1,6 @@
 //! Checks of a node pool that change nothing.
 
+mod daemon_sets;
 pub(super) mod health;
 pub mod network;
 pub(super) mod sandbox;

@@ -22,7 +22,10 @@ impl Pool<'_> {
             self.fleet.some(keys, async |_, host| host.check_sandbox(uses_systemd).await).await;
         for (key, error) in most_severe(answers)? {
             let result = match error {
-                None => Sandbox::Started,
+                None => match self.broken_daemons(&key).await? {
+                    pods if pods.is_empty() => Sandbox::Started,
+                    pods => Sandbox::BrokenDaemons(pods),
+                },
                 Some(error) if is_sandbox_image_error(&error) => Sandbox::NoImage {
                     error,
                     pool_runs_pods: self.runs_pods_besides(key.as_str()).await?,

@@ -2,6 +2,7 @@
 
 use std::future::ready;
 
+use planner::name::List;
 use planner::node_pool::{Action, Files, Health, Observed, Step};
 use planner::trial::{Check, Outcome, Outcomes, Report};
 
@@ -35,6 +36,11 @@ impl Tried for Pool<'_> {
         // The pool reports a postponed start, and drains no further node after it.
         if key.as_current().is_some_and(|name| observed.is_postponed(Action::Start, name)) {
             return ready(Report::Checked(Outcomes::new()));
+        }
+        if let Some(pods) = node.facts.broken_daemons() {
+            let cause =
+                format!("the pods of these DaemonSets are not Ready any more: {}", List(pods));
+            return ready(Report::single(Check::Pods, Outcome::Down(cause)));
         }
         let outcome = match (&node.facts.health, node.facts.restart_failure()) {
             // The planner drains no further node after a kubelet that it cannot confirm.

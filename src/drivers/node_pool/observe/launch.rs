@@ -106,6 +106,11 @@ impl NodeLaunches {
         Some(&self.found[0].settings()?.endpoint)
     }
 
+    /// Returns the settings with which the kubelet runs.
+    pub(crate) fn running(&self) -> Option<&StartSettings> {
+        self.found[0].settings()
+    }
+
     /// Returns true if both services have the configured settings, apart from the endpoint.
     pub(super) fn have_settings(&self, inputs: Inputs<'_>) -> bool {
         let Inputs { settings, cluster, layout, resolved } = inputs;

@@ -1,6 +1,7 @@
 //! Execution of the node pool planner's steps.
 
 pub(super) mod api_proxy;
+mod default_runtime;
 pub(super) mod drain;
 pub(super) mod endpoint;
 mod objects;
@@ -43,7 +44,6 @@ impl Pool<'_> {
         &mut self,
         Step { action, nodes, .. }: &Step,
     ) -> Result<(), HostError> {
-        let (config, layouts, seen) = (&self.config, &self.layouts, &self.observations);
         let is_former = *action == Action::Clean && !self.leaves;
         let keys: BTreeSet<_> = nodes
             .iter()
@@ -51,7 +51,9 @@ impl Pool<'_> {
             .collect();
         if *action == Action::Drain && !self.leaves {
             self.require_effect(&keys)?;
+            self.note_ready_daemons(&keys).await?;
         }
+        let (config, layouts, seen) = (&self.config, &self.layouts, &self.observations);
         let answers = match (action, &self.cluster) {
             (Action::TakeOwnership | Action::Record, _) => {
                 self.fleet
@@ -63,11 +65,8 @@ impl Pool<'_> {
                     .await
             }
             (Action::Install, _) => {
-                self.fleet
-                    .some(&keys, async |key, host| {
-                        software::install(&host, config, &seen[&key].software).await
-                    })
-                    .await
+                self.install(&keys).await?;
+                return self.choose_runtime().await;
             }
             (Action::ImportImages, _) => {
                 self.fleet
@@ -121,6 +120,14 @@ impl Pool<'_> {
             _ => return self.change_nodes(*action, nodes).await,
         };
         most_severe(answers).map(drop)
+    }
+
+    async fn install(&mut self, keys: &BTreeSet<FleetKey>) -> Result<(), HostError> {
+        let (config, seen) = (&self.config, &self.observations);
+        let install = async |key: FleetKey, host: Locked| {
+            software::install(&host, config, &seen[&key].software).await
+        };
+        most_severe(self.fleet.some(keys, install).await).map(drop)
     }
 
     /// Refuses to drain a serving node for new settings that a drop-in would defeat.

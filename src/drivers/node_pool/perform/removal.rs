@@ -67,8 +67,7 @@ async fn release_runtime(
         return Ok(());
     }
     // Docker has no namespace before its first container.
-    let docker = host.service(Action::Observe, DOCKER).await?;
-    let mut is_shared = docker.is_some_and(|it| it.process != 0);
+    let mut is_shared = runs_docker(host).await?;
     // Containers keep running when containerd stops, so start it to remove them. Skip this if containerd cannot start.
     if host.service(Action::Start, RUNTIME).await.is_ok() {
         remove_containers(host, config, layout).await?;
@@ -219,4 +218,9 @@ async fn run(
         call,
         reason: String::from_utf8_lossy(&reply.stderr).trim().to_owned(),
     })
+}
+
+/// Returns true if Docker runs on the host. It then uses the host's containerd.
+pub(super) async fn runs_docker(host: &Locked) -> Result<bool, HostError> {
+    Ok(host.service(Action::Observe, DOCKER).await?.is_some_and(|it| it.process != 0))
 }

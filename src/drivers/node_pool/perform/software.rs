@@ -3,7 +3,9 @@
 use host::messages::{FactsReply, FactsRequest};
 use host::{HostError, Locked};
 use planner::artifacts::{Architecture, Project, Release};
+use planner::control_plane::Version;
 use planner::name::Name;
+use planner::node_pool::runtime_support::recommended_instead;
 use planner::node_pool::software::{
     Family, KNOWN_PACKAGES, Missing, MissingRelease, Present, Tool, Wanted,
 };
@@ -33,6 +35,8 @@ pub(crate) struct Software {
     missing: Missing,
     /// The version of the containerd release or package that the node uses.
     containerd: Option<String>,
+    /// True if that is the version of a release.
+    uses_release: bool,
     /// True if `ha_preinstall` has already checked the version of the containerd package for the pool that is being created.
     is_announced: bool,
 }
@@ -70,12 +74,23 @@ impl Software {
         Self {
             architecture: Architecture::of_kernel(&reply.architecture),
             containerd: wanted.containerd.or(present.containerd_package()).map(str::to_owned),
+            uses_release: wanted.containerd.is_some(),
             is_announced: config.own.claim.id.is_none()
                 && wanted.containerd.is_none()
                 && exists(reply, ANNOUNCED),
             present,
             missing,
         }
+    }
+
+    /// Returns true if the host's containerd is too old for this Kubernetes. A migration keeps the one that it has announced.
+    pub(super) fn is_too_old_for(&self, kubernetes: Version) -> bool {
+        let is_too_old = |it: &str| recommended_instead(kubernetes, it).is_some();
+        !self.is_announced && self.containerd.as_deref().is_some_and(is_too_old)
+    }
+
+    pub(super) fn has_containerd_release(&self, version: &str) -> bool {
+        self.present.releases.contains(&(Project::Containerd, version.to_owned()))
     }
 
     /// Returns true if the host lacks nothing.
@@ -85,6 +100,11 @@ impl Software {
 }
 
 impl HostObservation {
+    /// Returns the version of the containerd release that the node uses, or `None` if it uses the package.
+    pub fn containerd_release(&self) -> Option<&str> {
+        if self.software.uses_release { self.software.containerd.as_deref() } else { None }
+    }
+
     /// Returns the version of the containerd release or package that the node uses, if it is known and was not checked in advance.
     pub fn unchecked_containerd_version(&self) -> Option<&str> {
         self.software.containerd.as_deref().filter(|_| !self.software.is_announced)

@@ -48,6 +48,7 @@ mod tests {
         assert_eq!((&state.port, &state.ca_certificate), (&6443.into(), &Value::Null));
         // An import leaves nothing unknown. The first refresh afterwards reads the bundle.
         assert_eq!(state.recovery_bundle, Value::Null);
+        assert_eq!(state.service_endpoints, Value::Null);
         assert_eq!(state.etcd.known().unwrap().generation, 3.into());
         assert_eq!(state.api_servers.known().unwrap()["a"], "192.0.2.1:6443".into());
         assert!(spec::desired(&state).unwrap().is_ok());

@@ -20,7 +20,8 @@ use tokio::time::Instant;
 
 use self::refresh::refresh;
 use super::model::{
-    ControlPlaneModel, NodeModel, authentication, complete, migration, nodes, webhooks,
+    ControlPlaneModel, NodeModel, authentication, complete, migration, nodes, service_endpoints,
+    webhooks,
 };
 use super::plan::{postponement, recovery};
 use super::{ControlPlane, PrivateState, spec};
@@ -138,6 +139,12 @@ impl Converges for ControlPlane {
         private: &PrivateState,
         id: &str,
     ) -> Result<RunInputs<RunConfig, HostLayout, Fleet>, Unresolved> {
+        let is_route_open = wanted.service_endpoints.is_unknown();
+        let mut wanted = wanted.clone();
+        if is_route_open {
+            wanted.service_endpoints = service_endpoints::offered(&wanted);
+        }
+        let wanted = &wanted;
         let desired = known::<Self, _>(spec::for_run(prior, wanted))?;
         let is_new = prior.is_none() && wanted.id.known().is_none();
         let is_stored = prior.is_none() && !is_new;
@@ -193,6 +200,7 @@ impl Converges for ControlPlane {
             programs: Arc::new(programs(client, Project::Kubernetes)?),
             recovery,
             etcd_recovery,
+            is_route_open,
             old_hosts: if is_new { migration::old_hosts(client, wanted)? } else { None },
             etcd: access,
             desired,
@@ -220,7 +228,12 @@ impl Converges for ControlPlane {
     }
 
     async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
-        let Job { run_config, layouts, extra: mut etcd, destroyed, awaited, run, trial, .. } = job;
+        let Job {
+            mut run_config, layouts, extra: mut etcd, destroyed, awaited, run, trial, ..
+        } = job;
+        if run_config.is_route_open {
+            Box::pin(run_config.keep_route_of_data(&etcd)).await.map_err(Stopped::StateUnknown)?;
+        }
         let (destroyed, desired) = (destroyed.is_some(), run_config.desired.clone());
         let mut network = None;
         if !destroyed {
@@ -294,6 +307,11 @@ impl Concludes for ControlPlane {
         let ours = run_result.observations.values().filter(|it| it.is_ours());
         if let Some(ca) = { ours }.find_map(HostObservation::ca) {
             state.ca_certificate = Value::Known(ca);
+        }
+        if state.service_endpoints.is_unknown() {
+            let is_balanced = run_result.observations.values().any(|it| it.has_service_endpoints);
+            state.service_endpoints =
+                if is_balanced { service_endpoints::offered(state) } else { Value::Null };
         }
         if state.recovery_bundle.is_unknown() {
             let retained = run_result.observations.values().find_map(HostObservation::bundle);

@@ -32,6 +32,8 @@ model! {
         addresses: Value<Vec<String>> = required(),
         /// Port on which it accepts clients.
         port: Value<u16> = required(),
+        /// Those of its addresses through which pods can reach the API. They are the default of `service_endpoints` in a new cluster.
+        service_addresses: Value<Vec<String>> = optional(),
         /// Path at which it checks the API servers over HTTPS. Omit it if the check only opens a connection.
         health_check_path: Value<String> = optional(),
         /// DNS name that the check expects in their certificates. Default: `kubernetes`.

@@ -159,8 +159,10 @@ model! {
         /// twice the time that the load balancer needs to notice.
         shutdown_delay: Value<Duration> = optional().default("5s").same_when(same_duration).restarts(API_SERVER),
         /// Load balancers to which the Service `kubernetes` leads, so that their health checks protect pods too. While none of them
-        /// answers, the Service leads to the API servers. Network policies must allow these addresses. Default: the API servers.
-        service_endpoints: Value<ServiceEndpointsModel> = optional().changes("setting or removing it restarts the API servers, one at a time; other changes restart nothing"),
+        /// answers, the Service leads to the API servers. Network policies must allow these addresses. Default:
+        /// `load_balancer.service_addresses`, if the cluster was created with them or has had other `service_endpoints` since. Otherwise
+        /// the API servers.
+        service_endpoints: Value<ServiceEndpointsModel> = optional().or_computed().changes("setting or removing it restarts the API servers, one at a time; other changes restart nothing"),
         /// Arbitrary values. Adding, changing or removing one restarts the components, one node at a time.
         restart_triggers: Value<BTreeMap<String, String>> = optional().restarts(EVERYTHING),
         /// Certificate settings. Certificates are renewed when a third of their lifetime is left, and are reloaded without a restart.

@@ -9,7 +9,8 @@ use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::{ControlPlaneModel, nodes};
+use super::ControlPlaneModel;
+use super::load_balancer::FrontModel;
 use crate::reports::explain::refused;
 
 model! {
@@ -67,15 +68,69 @@ fn parse(text: &str, ranges: &[Cidr]) -> Result<IpAddr, &'static str> {
     Ok(address)
 }
 
+/// Returns true if the hosts run the renewal service, which keeps the endpoints current. Returns `None` while that is unknown.
+fn has_renewal(model: &ControlPlaneModel) -> Option<bool> {
+    if model.certificates.is_unknown() {
+        return None;
+    }
+    match model.certificates.or_default().auto_renew {
+        Value::Known(renews) => Some(renews),
+        Value::Unknown => None,
+        Value::Null => {
+            let hosts = model.nodes.known()?.values();
+            let are_local: Vec<_> = hosts.map(|it| it.host.known()?.is_local()).collect();
+            if are_local.contains(&Some(true)) {
+                return Some(false);
+            }
+            (!are_local.contains(&None)).then_some(true)
+        }
+    }
+}
+
+/// Returns the endpoints that `load_balancer` offers. They are null if they could not work.
+pub(crate) fn offered(model: &ControlPlaneModel) -> Value<ServiceEndpointsModel> {
+    if model.load_balancer.is_unknown() {
+        return Value::Unknown;
+    }
+    let FrontModel { service_addresses: addresses, port, .. } = model.load_balancer.or_default();
+    if addresses.is_null() || has_renewal(model) == Some(false) {
+        return Value::Null;
+    }
+    let is_known = has_renewal(model).is_some() && port.is_known();
+    let (Some(texts), Some(ranges), true) =
+        (addresses.known(), model.service_cidrs.known(), is_known)
+    else {
+        return Value::Unknown;
+    };
+    let ranges: Vec<Cidr> = ranges.iter().filter_map(|it| it.parse().ok()).collect();
+    if texts.is_empty() || texts.iter().any(|it| parse(it, &ranges).is_err()) {
+        return Value::Null;
+    }
+    ServiceEndpointsModel { addresses, port }.into()
+}
+
+/// Plans the attribute for a configuration that omits it. An existing cluster keeps its route, because its network policies may name
+/// the API servers. Returns true if only the apply can choose the route, from the data that etcd has.
+pub(crate) fn plan_default(
+    prior: Option<&ControlPlaneModel>,
+    planned: &mut ControlPlaneModel,
+) -> bool {
+    let is_direct = match prior {
+        Some(prior) => prior.service_endpoints.is_null(),
+        None => planned.migrate_from.is_known(),
+    };
+    planned.service_endpoints = if is_direct { Value::Null } else { offered(planned) };
+    if prior.is_some() || planned.service_endpoints.is_null() {
+        return false;
+    }
+    let generation = planned.etcd.known().map_or(&Value::Unknown, |it| &it.generation);
+    let may_be_restored = generation.is_unknown() || 0 < generation.or_default();
+    may_be_restored || !planned.recover_from.is_null() || !planned.migrate_from.is_null()
+}
+
 /// Reports a configuration in which no host would keep the endpoints current.
 pub(crate) fn check(model: &ControlPlaneModel) -> Diagnostics {
-    let is_local =
-        nodes(model).any(|it| it.1.host.known().is_some_and(|it| it.is_local() == Some(true)));
-    let is_off = match model.certificates.known().map_or(&Value::Null, |it| &it.auto_renew) {
-        Value::Known(renews) => !renews,
-        Value::Null => is_local && !model.certificates.is_unknown(),
-        Value::Unknown => false,
-    };
+    let is_off = has_renewal(model) == Some(false);
     let why = "The renewal service of the hosts keeps the endpoints current. Set `certificates.auto_renew = true`, or remove `service_endpoints`.";
     let error = || {
         refused(

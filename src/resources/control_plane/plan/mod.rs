@@ -16,6 +16,7 @@ use planner::control_plane::{Step, Warning};
 use tfplugin::api::{Context, Planning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
+use tfplugin::value::Value;
 
 use super::model::{
     ControlPlaneModel, authentication, complete, load_balancer, migration, service_endpoints,
@@ -48,6 +49,32 @@ impl Plans for ControlPlane {
     }
 
     fn plan(client: &Client, change: &mut Planning<OnHosts<Self>>) -> Diagnostics {
+        let prior = change.prior.as_ref().map(|it| &it.state);
+        let is_route_open = change.config.service_endpoints.is_null()
+            && service_endpoints::plan_default(prior, &mut change.planned);
+        let found = Self::plan_with_route(client, change);
+        // The steps are the same with either route.
+        if is_route_open {
+            change.planned.service_endpoints = Value::Unknown;
+        }
+        found
+    }
+
+    async fn preview(
+        client: &Client,
+        change: &Planning<OnHosts<Self>>,
+        _: &Context,
+    ) -> Diagnostics {
+        let mut found = Box::pin(upgrade::preview(client, change)).await;
+        found.extend(migration::preview(client, change).await);
+        found.extend(Box::pin(ca_users::preview(client, change)).await);
+        found.extend(Box::pin(load_balancer::preview(client, change)).await);
+        found
+    }
+}
+
+impl ControlPlane {
+    fn plan_with_route(client: &Client, change: &mut Planning<OnHosts<Self>>) -> Diagnostics {
         let common = &change.private.common;
         change.private.unreachable.extend(&common.suspended & &common.unreachable);
         let planned = &mut change.planned;
@@ -145,18 +172,6 @@ impl Plans for ControlPlane {
         spare_lost_hosts::<Self, _>(change, &step_plan.steps, |step| {
             matches!(step, Step::Decommission { .. })
         });
-        found
-    }
-
-    async fn preview(
-        client: &Client,
-        change: &Planning<OnHosts<Self>>,
-        _: &Context,
-    ) -> Diagnostics {
-        let mut found = Box::pin(upgrade::preview(client, change)).await;
-        found.extend(migration::preview(client, change).await);
-        found.extend(Box::pin(ca_users::preview(client, change)).await);
-        found.extend(Box::pin(load_balancer::preview(client, change)).await);
         found
     }
 }

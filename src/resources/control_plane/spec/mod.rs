@@ -131,7 +131,11 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         version: model.version.known()?.parse().ok()?,
         emulated: model.emulated_version.known().and_then(|it| parse_minor(it)),
         endpoint: model.endpoint.known()?.parse().ok()?,
-        etcd: Etcd { endpoints, generation: u64::try_from(*etcd.generation.known()?).ok()? },
+        etcd: Etcd {
+            endpoints,
+            generation: u64::try_from(*etcd.generation.known()?).ok()?,
+            election_timeout: etcd.election_timeout.known().copied(),
+        },
         route: Route::allowed_by(&etcd.ca_certificate.or_default(), &api_server.arguments),
         etcd_prefix: model.etcd_prefix.known()?.parse().ok()?,
         nodes: locations,
@@ -147,11 +151,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         feature_gates,
         admission,
         audit: if *model.audit_log.known()? { Some(audit(model.audit.known()?)?) } else { None },
-        encryption: match model.encryption_at_rest.known()?.as_str() {
-            "none" => Encryption::None,
-            "kms" => Encryption::Kms,
-            _ => Encryption::Secretbox,
-        },
+        encryption: encryption(model.encryption_at_rest.known()?),
         kms: rotations::kms(model),
         rotations: rotations::generations(model)?,
         manages_ca: model.cas().is_managed(),
@@ -177,6 +177,14 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         },
     };
     Some(Desired::new(spec).map_err(|refusals| refusals.iter().map(explain).collect()))
+}
+
+fn encryption(text: &str) -> Encryption {
+    match text {
+        "none" => Encryption::None,
+        "kms" => Encryption::Kms,
+        _ => Encryption::Secretbox,
+    }
 }
 
 fn tls_version(text: &str) -> TlsVersion {

@@ -128,7 +128,10 @@ fn omit_if_unknown<T: Typed>(value: &mut Value<T>, placeholders: &mut Placeholde
 
 fn etcd(etcd: &mut Value<EtcdAccessModel>, placeholders: &mut Placeholders, free: &str) {
     placeholders.value(etcd, EtcdAccessModel::default());
-    let Value::Known(EtcdAccessModel { endpoints, generation, .. }) = etcd else { return };
+    let Value::Known(EtcdAccessModel { endpoints, generation, election_timeout, .. }) = etcd else {
+        return;
+    };
+    omit_if_unknown(election_timeout, placeholders);
     placeholders.value(generation, 0);
     // If all of `etcd` was unknown, its endpoints need a placeholder too.
     placeholders.value(endpoints, vec![Value::Known(free.to_owned())]);

@@ -9,6 +9,7 @@ mod ranges;
 mod refusals;
 mod removal;
 mod rotations;
+mod service_route;
 pub(crate) mod shared_ca;
 
 use planner::control_plane::ClusterWork;
@@ -187,13 +188,20 @@ pub(crate) fn applied(edit: &Json) -> (ControlPlaneModel, Datum) {
         (model.id, model.ca_certificate) = ("1".into(), PEM.into());
         let has_any = model.recovery_recipients.known().is_some_and(|it| !it.is_empty());
         model.recovery_bundle = if has_any { BUNDLE.into() } else { Value::Null };
+        keep_direct_route(model);
         complete(model);
     })
 }
 
+fn keep_direct_route(model: &mut ControlPlaneModel) {
+    if model.service_endpoints.is_unknown() {
+        model.service_endpoints = Value::Null;
+    }
+}
+
 /// Returns the planned model of the configuration with these overrides.
 pub(super) fn planned_model(edit: &Json) -> ControlPlaneModel {
-    plans::applied(&control_plane(edit), |_| ()).0
+    plans::applied(&control_plane(edit), keep_direct_route).0
 }
 
 /// The results of a plan.

@@ -193,7 +193,18 @@ pub(super) fn complete(model: &mut EtcdClusterModel) {
         ca_certificate: model.ca_certificate.clone(),
         hosts: Value::Known(hosts),
         generation,
+        election_timeout: long_election_timeout(model),
     });
+}
+
+/// Returns the election timeout if an API server would not wait that long for etcd. Any other value would plan a needless change of each
+/// resource that has `access`.
+fn long_election_timeout(model: &EtcdClusterModel) -> Value<Duration> {
+    const DEFAULT_READY_CHECK: Duration = Duration::from_secs(2);
+    match &model.election_timeout {
+        Value::Known(timeout) if *timeout <= DEFAULT_READY_CHECK => Value::Null,
+        timeout => timeout.clone(),
+    }
 }
 
 /// Returns true if both models start etcd with the same settings, ignoring the version and the members' addresses.

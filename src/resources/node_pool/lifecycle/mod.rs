@@ -247,6 +247,13 @@ impl Concludes for NodePool {
         observation.facts.owner.is_us()
     }
 
+    fn update_state(result: &ResultOf<Self>, state: &mut NodePoolModel) {
+        if state.default_containerd_version.is_unknown() {
+            let chosen = result.observations.values().find_map(|it| it.containerd_release());
+            state.default_containerd_version = chosen.map(str::to_owned).into();
+        }
+    }
+
     fn private_state(
         result: &ResultOf<Self>,
         mut private: PrivateState,

@@ -19,6 +19,7 @@ use crate::provider::host_model::HostModel;
 
 pub(super) const ROLLING_RESTART: &str =
     "nodes are drained and restarted, `max_unavailable` at a time";
+const DEFAULT_PROXY_PORT: u16 = 7445;
 const NODE_OBJECT: &str = "the Node object is updated, without a drain";
 
 model! {
@@ -61,12 +62,19 @@ model! {
         drain_on_destroy: Value<bool> = optional().records_change(),
         /// Runs a proxy for the API on each node, which the kubelet uses in place of the endpoint. It checks the API servers, and moves its
         /// clients when one fails. A pod network such as Cilium can use it too. `certificates.extra_sans` of the control plane must have
-        /// `127.0.0.1`. Default: no proxy.
-        api_proxy: Value<ApiProxyModel> = optional().changes(ROLLING_RESTART),
+        /// `127.0.0.1`. Default: no proxy, unless `api_proxy_by_default` is set.
+        api_proxy: Value<ApiProxyModel> = optional().or_computed().changes(ROLLING_RESTART),
+        /// If `true`, a new pool gets a proxy although `api_proxy` is omitted, and a pool that has one keeps it. Any other pool stays as it
+        /// is. Set it if the endpoint is not a virtual IP.
+        api_proxy_by_default: Value<bool> = optional().records_change(),
         /// Settings of the kubelets.
         kubelet: Value<KubeletModel> = optional().changes(ROLLING_RESTART),
-        /// Version and configuration of containerd. Default: the distribution's package.
+        /// Version and configuration of containerd. Default: the distribution's package, or `default_containerd_version`.
         container_runtime: Value<RuntimeModel> = optional().changes("nodes are drained and restarted, `max_unavailable` at a time, unless only `registries` changes"),
+        /// The containerd release that the pool uses while neither `container_runtime.version` nor `packages` is set. The provider chooses
+        /// it when it creates the pool, if the distribution's package is too old for `version`, no host runs Docker, and the release can
+        /// be had. Otherwise it is null.
+        default_containerd_version: Value<String> = optional().or_computed().changes(ROLLING_RESTART).check(text("a version such as `2.3.4`", runtime::is_version)),
         /// Distribution packages to install on each host. Set `[]` if the hosts already have everything. Default: `containerd` and the
         /// CNI reference plugins. With `container_runtime.version`, runc and the plugins come from their releases too.
         packages: Value<Vec<String>> = optional(),
@@ -139,7 +147,7 @@ model! {
     /// A proxy for the API on each node.
     pub(crate) struct ApiProxyModel {
         /// Port on which the proxy listens, at the address `127.0.0.1`.
-        port: Value<u16> = optional().default(7445).check(between(1024, 65_535)),
+        port: Value<u16> = optional().default(i64::from(DEFAULT_PROXY_PORT)).check(between(1024, 65_535)),
     }
 }
 
@@ -185,12 +193,46 @@ model! {
 }
 
 impl NodePoolModel {
+    /// Returns `api_proxy` for a configuration that omits it. An existing pool gets none, because that would drain its nodes.
+    pub(super) fn default_api_proxy(&self, prior: Option<&Self>) -> Value<ApiProxyModel> {
+        match (&self.api_proxy_by_default, prior) {
+            (Value::Null | Value::Known(false), _) => Value::Null,
+            (_, Some(prior)) if prior.api_proxy.is_null() => Value::Null,
+            (Value::Unknown, _) => Value::Unknown,
+            (_, Some(prior)) => prior.api_proxy.clone(),
+            (_, None) => ApiProxyModel { port: DEFAULT_PROXY_PORT.into() }.into(),
+        }
+    }
+
+    /// Returns `default_containerd_version` for a configuration that omits it. It is unknown if the creation of the pool will choose it.
+    pub(super) fn plan_default_containerd(&self, prior: Option<&Self>) -> Value<String> {
+        let is_configured =
+            self.packages.is_known() || self.container_runtime.or_default().version.is_known();
+        match prior {
+            Some(prior) => prior.default_containerd_version.clone(),
+            None if is_configured => Value::Null,
+            None => Value::Unknown,
+        }
+    }
+
+    /// Returns `container_runtime` with its default version.
+    pub(super) fn runtime(&self) -> Value<RuntimeModel> {
+        let mut runtime = or_empty(&self.container_runtime);
+        let has_default = self.packages.is_null() && self.default_containerd_version.is_known();
+        if let Some(it) = runtime.known_mut()
+            && it.version.is_null()
+            && has_default
+        {
+            it.version = self.default_containerd_version.clone();
+        }
+        runtime
+    }
+
     /// Returns the settings of the kubelet and containerd whose change needs a drain. An unset object equals an empty one.
     pub(super) fn restart_settings(
         &self,
     ) -> (Value<KubeletModel>, Value<RuntimeModel>, Value<String>, Value<ApiProxyModel>) {
-        let (mut kubelet, mut runtime) =
-            (or_empty(&self.kubelet), or_empty(&self.container_runtime));
+        let (mut kubelet, mut runtime) = (or_empty(&self.kubelet), self.runtime());
         if let Some(it) = kubelet.known_mut() {
             it.extra_args = or_empty(&it.extra_args);
         }
@@ -213,7 +255,7 @@ impl NodePoolModel {
 
     /// Returns the versions of the releases of containerd, runc and the CNI plugins.
     pub(super) fn releases(&self) -> [Value<String>; 3] {
-        match or_empty(&self.container_runtime) {
+        match self.runtime() {
             Value::Known(it) => [it.version, it.runc_version, it.cni_plugins_version],
             _ => [Value::Unknown, Value::Unknown, Value::Unknown],
         }

@@ -28,7 +28,15 @@ impl Plans for NodePool {
     }
 
     fn plan(client: &Client, change: &mut Planning<OnHosts<Self>>) -> Diagnostics {
-        let (prior, planned) = (change.prior.as_ref().map(|it| &it.state), &change.planned);
+        let prior = change.prior.as_ref().map(|it| &it.state);
+        if change.config.api_proxy.is_null() {
+            change.planned.api_proxy = change.planned.default_api_proxy(prior);
+        }
+        if change.config.default_containerd_version.is_null() {
+            change.planned.default_containerd_version =
+                change.planned.plan_default_containerd(prior);
+        }
+        let planned = &change.planned;
         let mut errors = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
         errors.extend(check_create_timeout::<Self>(prior, &planned.timeouts));
         let cluster = |it: &NodePoolModel| it.control_plane.or_default().name.into_known();

@@ -90,12 +90,13 @@ pub(super) fn run_config(
     let kubelet = model.kubelet.or_default();
     let has_dns = model.network_addons.or_default();
     Ok(RunConfig {
+        may_choose_runtime: model.default_containerd_version.is_unknown(),
         settings: Settings {
             version: desired.version,
             kubelet: kubelet_fields(&kubelet),
             kubelet_arguments: kubelet.extra_args.or_default(),
             has_cloud_provider: model.cloud_provider.is_known(),
-            runtime: model.container_runtime.or_default().settings(),
+            runtime: model.runtime().or_default().settings(),
             api_proxy: model.api_proxy.known().map(|it| it.port.or_default()),
             registry: model.registry.or_default(),
         },

@@ -133,7 +133,10 @@ provider "ha" {{
         let hosts = hosts.iter().map(host).collect::<Vec<_>>().join(", ");
         let lost = lost.iter().map(|it| format!("\"h{it}\"")).collect::<Vec<_>>().join(", ");
         let virtual_ip = lab.virtual_ip();
-        let more = crate::local_control_plane::with_recipients(more);
+        let mut more = crate::local_control_plane::with_recipients(more);
+        if !more.contains("control_plane_as_nodes") && !more.contains("control_plane_runs_pods") {
+            more += "\n  control_plane_as_nodes = false";
+        }
         self.at.config(&format!(
             r#"
 locals {{

@@ -53,7 +53,8 @@ module "control_plane" {
   kubernetes_version = var.kubernetes_version
   endpoint           = "${one(values(var.hosts))}:6443"
 
-  recovery_recipients = []
+  recovery_recipients    = []
+  control_plane_as_nodes = false
 
   hosts               = { for name, address in var.hosts : name => { address = address } }
   load_balancer_nodes = []

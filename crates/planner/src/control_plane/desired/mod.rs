@@ -47,6 +47,8 @@ pub struct Etcd {
     pub endpoints: Vec<EtcdEndpoint>,
     /// The number of restores of the cluster. All components restart when it changes, to drop their caches.
     pub generation: u64,
+    /// The election timeout of the members, if it is longer than an API server waits for etcd by default.
+    pub election_timeout: Option<Duration>,
 }
 
 /// The arguments and environment variables that the user adds to a component.
@@ -260,6 +262,14 @@ impl Desired {
     /// `service_endpoints`, so it must be current before the API servers restart and stop publishing themselves.
     pub fn outdated_renewal(&self) -> Certificates {
         if self.service_endpoints.is_empty() { Certificates::Due } else { Certificates::OtherNames }
+    }
+
+    /// Returns the time for which an API server must stay ready without an answer of etcd. `None` leaves it to Kubernetes or to the user.
+    pub fn etcd_patience(&self) -> Option<Duration> {
+        if self.api_server.arguments.has("etcd-readycheck-timeout") {
+            return None;
+        }
+        self.etcd.election_timeout
     }
 
     /// Returns an edited copy without validating it. Use the copy only to compare rendered units and files.

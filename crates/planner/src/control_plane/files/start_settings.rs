@@ -53,6 +53,7 @@ pub struct StartSettings {
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 struct ApiServer {
     etcd_prefix: String,
+    etcd_patience: Option<Duration>,
     service_cidrs: Vec<String>,
     /// The issuers of service account tokens, the signer first.
     issuers: Vec<String>,
@@ -198,6 +199,7 @@ impl ApiServer {
         let kms = desired.kms.as_ref();
         Self {
             etcd_prefix: desired.etcd_prefix.to_string(),
+            etcd_patience: desired.etcd_patience(),
             service_cidrs: texts(&desired.service_cidrs),
             issuers: texts(&issuers.accepted()),
             verifies_kubelets: desired.verifies_kubelets,

@@ -67,6 +67,7 @@ pub fn service(
     it.hardening = Hardening::ALL.iter().copied().collect();
     it.capabilities = Some(Vec::new());
     it.avoids_inherited_proxy = true;
+    it.is_killed_last = true;
     if component == Component::ApiServer {
         it.writable = vec![at.log().to_string()];
         // A clean-up or a tmpfs may have emptied `/var/log`.
@@ -121,6 +122,7 @@ KillMode=mixed
 KillSignal=SIGTERM
 TimeoutStopSec=20s
 LimitNOFILE=65536
+OOMScoreAdjust=-999
 LimitCORE=0
 NoNewPrivileges=yes
 ProtectSystem=strict

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use formats::service::parse;
+use formats::service::{Service, parse};
 
 use super::Settings;
 use crate::control_plane::desired::Desired;
@@ -12,6 +12,7 @@ use crate::control_plane::files::keyring::Keyring;
 use crate::control_plane::files::layout::Layout;
 use crate::control_plane::files::units::service;
 use crate::host::Placement;
+use crate::launch::DROPPED_ARGUMENT;
 
 /// Derives a component's settings from its unit, environment and files. Returns `None` if the unit is missing or was not written by the
 /// provider.
@@ -33,7 +34,12 @@ pub fn settings(
     wanted.avoids_inherited_proxy = found.avoids_inherited_proxy;
     wanted.has_environment_file = found.has_environment_file;
     wanted.log_directories.clone_from(&found.log_directories);
-    let is_unit = *found == wanted;
+    wanted.is_killed_last = found.is_killed_last;
+    let mut found = Service::clone(&found);
+    if !wanted.arguments.iter().any(|it| it == DROPPED_ARGUMENT) {
+        found.arguments.retain(|it| it != DROPPED_ARGUMENT);
+    }
+    let is_unit = found == wanted;
     let has_key = keyring.first.is_some() || !desired.needs_key(component);
     let is_file =
         |it: &crate::control_plane::ConfigFile| contents.get(&it.path) == Some(&it.content);

@@ -30,6 +30,9 @@ type CopySetting = fn(&mut Spec, &Spec);
 const SETTINGS: &[(&str, CopySetting)] = &[
     ("the node's address changed", |to, from| to.nodes.clone_from(&from.nodes)),
     ("etcd data was replaced", |to, from| to.etcd.generation = from.etcd.generation),
+    ("etcd's election timeout changed", |to, from| {
+        to.etcd.election_timeout = from.etcd.election_timeout;
+    }),
     ("`emulated_version` changed", |to, from| to.emulated = from.emulated),
     ("`service_cidrs` changed", |to, from| to.service_cidrs.clone_from(&from.service_cidrs)),
     ("`pod_cidrs` changed", |to, from| to.pod_cidrs.clone_from(&from.pod_cidrs)),

@@ -2,6 +2,10 @@
 
 use crate::control_plane::Version;
 
+/// The release that a new pool installs if the package is too old. It is the one that the lab tests, and must fit every supported
+/// Kubernetes.
+pub const DEFAULT_RELEASE: &str = "2.3.4";
+
 /// Major version, minor version and patch.
 type Numbers = [u32; 3];
 

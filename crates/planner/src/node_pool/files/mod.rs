@@ -76,6 +76,8 @@ pub mod paths {
     pub const API_PROXY: &str = "/etc/kubelet/api-proxy.json";
     /// The work that the pool has postponed, because Kubernetes has refused writes.
     pub const BACKLOG: &str = "/etc/kubelet/postponed.json";
+    /// The DaemonSets whose pods were Ready before the node's last change.
+    pub const DAEMON_SETS: &str = "/etc/kubelet/daemon-sets.json";
     /// The kubelet unit.
     pub const KUBELET_UNIT: &str = "/etc/systemd/system/kubelet.service";
     /// Directory in which containerd looks for the settings of each registry.

@@ -154,9 +154,14 @@ fn coredns(cluster: &ClusterSettings, registry: &str, version: &str) -> Vec<Obje
         deployment["metadata"]["annotations"][ANNOTATION] = version.into();
     }
     let mut deployment = Object::new("apps/v1", "Deployment", at, deployment).reading(&config);
-    // The digest does not cover the zones, so that an update of the provider replaces no pod. They come with the next real change.
-    deployment.body["spec"]["template"]["spec"]["affinity"] =
-        spread_over(&["kubernetes.io/hostname", ZONE_LABEL]);
+    // The digest does not cover these preferences, so that an update of the provider replaces no pod. They come with the next real change.
+    let mut affinity = spread_over(&["kubernetes.io/hostname", ZONE_LABEL]);
+    let is_worker =
+        json!({ "key": "node-role.kubernetes.io/control-plane", "operator": "DoesNotExist" });
+    let workers = json!({ "weight": 100, "preference": { "matchExpressions": [is_worker] } });
+    affinity["nodeAffinity"] =
+        json!({ "preferredDuringSchedulingIgnoredDuringExecution": [workers] });
+    deployment.body["spec"]["template"]["spec"]["affinity"] = affinity;
     let ports = [("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP")]
         .map(|it| json!({ "name": it.0, "port": it.1, "protocol": it.2 }));
     let service = json!({

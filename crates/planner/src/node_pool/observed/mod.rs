@@ -98,6 +98,8 @@ pub enum Sandbox {
     },
     /// The container runtime failed. The field is its error.
     Failed(String),
+    /// The sandbox started, but the pods of these DaemonSets were Ready before the node's change, and are not Ready any more.
+    BrokenDaemons(Vec<String>),
 }
 
 /// Health of a kubelet.
@@ -177,6 +179,12 @@ impl Facts {
             }
             _ => None,
         }
+    }
+
+    /// Returns the DaemonSets whose pods the node's change has broken, if there are any.
+    pub fn broken_daemons(&self) -> Option<&Vec<String>> {
+        let Sandbox::BrokenDaemons(pods) = &self.sandbox else { return None };
+        Some(pods)
     }
 
     /// Creates the facts of a host on which nothing is installed.

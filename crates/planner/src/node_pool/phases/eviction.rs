@@ -220,7 +220,13 @@ mod tests {
     /// Returns the pod that the name describes. Any other name gives a pod of a ReplicaSet.
     fn pod(name: &str) -> Pod {
         let mut pod = Pod::default();
-        let owner = |kind: &str| vec![OwnerReference { kind: kind.to_owned(), controller: true }];
+        let owner = |kind: &str| {
+            vec![OwnerReference {
+                kind: kind.to_owned(),
+                controller: true,
+                ..OwnerReference::default()
+            }]
+        };
         pod.metadata.name = name.into();
         pod.metadata.owner_references = match name {
             "bare" | "bare-terminating" | "mirror" => Vec::new(),

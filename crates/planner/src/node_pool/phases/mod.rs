@@ -34,6 +34,7 @@ pub const MAX_MINORS_BEHIND: u16 = 3;
 /// - No drain begins until every kubelet that this run has started is serving. New nodes join first.
 /// - A restarted node is uncordoned only after its sandbox test, and no drain begins until the new nodes have passed theirs. A broken
 ///   container runtime therefore takes at most `max_unavailable` nodes, even across repeated runs.
+/// - The same holds for a change that breaks the pods of a DaemonSet.
 /// - A node that was started with the configured settings is never drained, whatever its files contain.
 /// - A new endpoint needs no drain. It reaches the kubelets before any drain begins, and before the add-ons.
 /// - An unreachable host does not block other hosts, unless its node is drained.

@@ -83,7 +83,9 @@ fn test_and_uncordon(observed: &Observed) -> PhaseResult {
     let restarted = || serving(observed, Cordon::Drained);
     let untested = restarted().filter(|host| host.facts.sandbox == Sandbox::Untested);
     let passed = restarted().filter(|host| {
-        host.facts.sandbox != Sandbox::Untested && host.facts.restart_failure().is_none()
+        let has_failed =
+            host.facts.restart_failure().is_some() || host.facts.broken_daemons().is_some();
+        host.facts.sandbox != Sandbox::Untested && !has_failed
     });
     // A node whose drain has not finished has not been restarted, so it needs no test.
     let not_restarted = serving(observed, Cordon::Draining);
@@ -103,6 +105,9 @@ fn refuse_failed_kubelet(observed: &Observed) -> PhaseResult {
 
 fn refuse_failed_sandbox(observed: &Observed) -> PhaseResult {
     serving(observed, Cordon::Drained).find_map(|host| {
+        if let Some(pods) = host.facts.broken_daemons() {
+            return Some(Next::Refuse(Refusal::BrokenDaemons(host.name.clone(), pods.clone())));
+        }
         let error = host.facts.restart_failure()?;
         Some(Next::Refuse(Refusal::NoSandbox(host.name.clone(), error.clone())))
     })

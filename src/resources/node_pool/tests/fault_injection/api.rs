@@ -8,6 +8,7 @@ use testkit::merge_patch;
 
 pub(super) const NODES: &str = "/api/v1/nodes";
 pub(super) const PODS: &str = "/api/v1/namespaces/default/pods";
+pub(super) const DAEMON_PODS: &str = "/api/v1/namespaces/storage/pods";
 pub(super) const DNS: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
 pub(super) const COREFILE: &str = "/api/v1/namespaces/kube-system/configmaps/coredns";
 /// The message with which the webhook refuses a write.
@@ -59,7 +60,8 @@ impl Objects {
                 let node = query.split(['&', ',']).find_map(|it| it.split_once("spec.nodeName="));
                 let pods = match node {
                     Some((_, node)) => {
-                        Vec::from_iter(self.all.get(&format!("{PODS}/{node}")).cloned())
+                        let paths = [PODS, DAEMON_PODS].map(|it| format!("{it}/{node}"));
+                        paths.iter().filter_map(|it| self.all.get(it).cloned()).collect()
                     }
                     None => self.list(PODS),
                 };

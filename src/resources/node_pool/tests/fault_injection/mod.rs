@@ -4,6 +4,7 @@
 mod admission;
 mod api;
 mod cluster;
+mod defaults;
 mod edits;
 mod hand_edits;
 mod large;

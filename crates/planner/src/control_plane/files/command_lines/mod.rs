@@ -95,7 +95,6 @@ fn api_server(desired: &Desired, placement: Placement, at: &Layout) -> Vec<Strin
         format!("--service-account-key-file={}", pki(AccountFiles::of(desired).trusted)),
         format!("--service-account-signing-key-file={}", pki(AccountFiles::of(desired).signer)),
         "--service-account-lookup=true".to_owned(),
-        "--service-account-extend-token-expiration=false".to_owned(),
         format!("--client-ca-file={}", pki("ca.crt")),
         format!("--tls-cert-file={}", pki("apiserver.crt")),
         format!("--tls-private-key-file={}", pki("apiserver.key")),
@@ -118,8 +117,9 @@ fn api_server(desired: &Desired, placement: Placement, at: &Layout) -> Vec<Strin
     if !desired.verifies_kubelets {
         lines.retain(|it| !it.starts_with("--kubelet-certificate-authority="));
     }
-    if desired.api_server.arguments.has("service-account-extend-token-expiration") {
-        lines.retain(|it| !it.starts_with("--service-account-extend-token-expiration="));
+    // The load balancers take the clients from an API server that is not ready, so it must wait for a stalled etcd as long as etcd does.
+    if let Some(timeout) = desired.etcd_patience() {
+        lines.push(format!("--etcd-readycheck-timeout={}ms", timeout.as_millis()));
     }
     // A Service endpoint must not be a loopback address.
     if placement.is_local || !desired.service_endpoints.is_empty() {

@@ -39,7 +39,6 @@ const API_SERVER: &str = "\
 --service-account-key-file=/etc/kubernetes-prod/pki/sa.pub
 --service-account-signing-key-file=/etc/kubernetes-prod/pki/sa.key
 --service-account-lookup=true
---service-account-extend-token-expiration=false
 --client-ca-file=/etc/kubernetes-prod/pki/ca.crt
 --tls-cert-file=/etc/kubernetes-prod/pki/apiserver.crt
 --tls-private-key-file=/etc/kubernetes-prod/pki/apiserver.key
