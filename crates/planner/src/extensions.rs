@@ -4,12 +4,15 @@ use std::fmt;
 
 use crate::kubernetes::{Metadata, api_types};
 
-/// The API paths of the collections whose objects are read as an [`Extension`].
-pub const EXTENSIONS: [&str; 3] = [
+/// The API paths of the webhook configurations.
+pub const WEBHOOKS: [&str; 2] = [
     "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations",
     "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations",
-    "/apis/apiregistration.k8s.io/v1/apiservices",
 ];
+
+/// The API paths of the collections whose objects are read as an [`Extension`].
+pub const EXTENSIONS: [&str; 3] =
+    [WEBHOOKS[0], WEBHOOKS[1], "/apis/apiregistration.k8s.io/v1/apiservices"];
 
 api_types! {
     /// A webhook configuration or an APIService.
@@ -20,8 +23,15 @@ api_types! {
     }
 
     struct Webhook {
+        name: String,
         client_config: Destination,
         failure_policy: String,
+        rules: Vec<Rule>,
+    }
+
+    struct Rule {
+        api_groups: Vec<String>,
+        resources: Vec<String>,
     }
 
     struct Destination {
@@ -40,8 +50,21 @@ impl Extension {
         self.webhooks_in_services().any(|it| it.failure_policy != "Ignore")
     }
 
+    /// Returns the names of the webhooks whose rules match Leases.
+    pub fn webhooks_on_leases(&self) -> impl Iterator<Item = String> {
+        let matching = self.webhooks.iter().filter(|it| it.rules.iter().any(Rule::matches_leases));
+        matching.map(|it| it.name.clone())
+    }
+
     fn webhooks_in_services(&self) -> impl Iterator<Item = &Webhook> {
         self.webhooks.iter().filter(|it| it.client_config.service.is_some())
+    }
+}
+
+impl Rule {
+    fn matches_leases(&self) -> bool {
+        let has_group = self.api_groups.iter().any(|it| it == "*" || it == "coordination.k8s.io");
+        has_group && self.resources.iter().any(|it| ["*", "*/*", "leases"].contains(&it.as_str()))
     }
 }
 

@@ -50,7 +50,7 @@ pub fn decisive_line(log: &str) -> Option<String> {
     let undecryptable =
         run.messages().iter().rev().find_map(|it| UndecryptableSecret::named_in(it));
     match undecryptable {
-        Some(secret) if !run.has_exited() => Some(format!("cannot decrypt the Secret {secret}")),
+        Some(secret) if !run.has_exited() => Some(secret.to_string()),
         _ => Some(quotable(&line)),
     }
 }

@@ -37,6 +37,7 @@ impl ControlPlane<'_> {
     /// Records on the nodes which work this run has postponed, and returns that work. Call it once the planner is done.
     pub async fn conclude_postponed_work(&mut self) -> Vec<PostponedWork> {
         self.postpone_rewrite_for_silent_nodes();
+        self.postpone_unexplained_election();
         let causes: BTreeMap<_, _> =
             self.postponed.iter().map(|(work, it)| (*work, it.summary.clone())).collect();
         let outdated = self.observations.iter().filter(|(key, observation)| {

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use harness::engine::Engine;
-use harness::lived_in::webhooks::{ON_SECRETS, State};
+use harness::lived_in::webhooks::{ON_LEASES, ON_SECRETS, State};
 use harness::lived_in::{Kubectl, LARGE_SECRET_BYTES, NAMESPACE, Webhooks, objects};
 use harness::local_control_plane::ControlPlaneEnv;
 use harness::processes::until;
@@ -78,6 +78,26 @@ mod soak {
             .unwrap();
         on.apply_until_clean().never_prints(POSTPONED);
         status(&on).succeeds().never_prints("not encrypted again");
+    }
+
+    /// The write of a Lease passes after the webhook's 10 s, but a controller has given up by then.
+    #[test]
+    fn names_ignored_webhook_that_prevents_elections() {
+        let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
+        configure(&on, "");
+        let kubectl = create(&on);
+        let webhooks = Webhooks::start("127.0.0.1");
+        webhooks.watch_leases(&kubectl);
+        webhooks.set(State::Slow(Duration::from_mins(1)));
+        until("the leaders are gone", || status(&on).text.contains("has no leader").then_some(()));
+
+        on.end("a");
+        on.apply().prints("The controllers cannot elect a leader").prints(ON_LEASES);
+        webhooks.set(State::Up);
+        until("the leaders are back", || {
+            (!status(&on).text.contains("has no leader")).then_some(())
+        });
+        on.apply_until_clean();
     }
 
     /// The API server compacts every few seconds, because each pause would otherwise take up to ten minutes.
@@ -162,7 +182,7 @@ mod soak {
 
         on.etcdctl(&["put", &key], b"k8s:enc:secretbox:v1:lost:0123456789");
         on.end("a");
-        on.apply_fails().prints(named).never_prints("may hold a secret");
+        on.apply_fails().prints(&format!("a: kube-apiserver-prod.service {named}"));
         status(&on).fails().prints(named).prints(&format!("etcdctl del {key}"));
         on.etcdctl(&["del", &key], b"");
         until("the API server is ready", || kubectl.try_run("get --raw /readyz").ok());

@@ -33,6 +33,16 @@ impl CallError {
         if let Self::Status { status, .. } = self { Some(status.as_u16()) } else { None }
     }
 
+    /// Returns the API server's message if it reports an internal error, as it does for data that it cannot read.
+    pub fn internal_error(&self) -> Option<&str> {
+        match self {
+            Self::Status { status: StatusCode::INTERNAL_SERVER_ERROR, reported, .. } => {
+                Some(reported)
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the API server's message if it has refused the request, so that sending it again now would not help. That includes
     /// a webhook that cannot be called, and a request that exceeded the server's own timeout.
     pub fn refusal(&self) -> Option<&str> {
@@ -53,8 +63,19 @@ impl CallError {
     }
 }
 
+/// The phrases with which an API server reports a webhook or an admission policy. No status code or reason tells them from other errors.
+/// Each has a space, so the name of an object cannot match.
+const ADMISSION_PHRASES: [&str; 3] =
+    ["admission webhook \"", "failed calling webhook", " denied request"];
+
 /// Returns true if an API server's message names a webhook or an admission policy. Those are objects in the cluster, and no setting of
 /// the API server.
 pub fn names_admission(message: &str) -> bool {
-    message.contains("webhook") || message.contains("AdmissionPolicy")
+    ADMISSION_PHRASES.iter().any(|it| message.contains(it))
+}
+
+/// Returns true if the text of a [`CallError`] shows a write that a webhook or a policy has refused, or that a webhook may have delayed
+/// beyond the API server's timeout.
+pub fn is_blocked_write(error: &str) -> bool {
+    names_admission(error) || error.contains(&StatusCode::GATEWAY_TIMEOUT.to_string())
 }

@@ -14,7 +14,7 @@ use tonic::codegen::Service as _;
 use super::{Api, CallError, objects, secrets};
 use crate::body;
 
-/// Timeout of a request. An API server gives up after 60 s, and its answer then names the cause, such as a webhook that hangs.
+/// Timeout of a request. An API server gives up a read after 60 s, and a write after 34 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
 /// Timeout of a health probe, which neither throttling nor webhooks delay.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(10);

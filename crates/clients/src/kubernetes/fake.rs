@@ -23,6 +23,12 @@ const NOW: &str = "Sun, 29 Nov 2026 14:58:02 GMT";
 /// The body with which a busy API server rejects a request. Such a response comes after the request has waited in a queue.
 pub const THROTTLED: &str = "Too many requests, please try again later.";
 
+/// The body of a write that a webhook has delayed until its timeout, and whose failure is ignored.
+pub const DELAYED: &str = r#"{"delayed":true}"#;
+
+/// The default timeout of a webhook.
+const WEBHOOK_LIMIT: Duration = Duration::from_secs(10);
+
 /// The time for which a throttled request waits in its queue: a quarter of the API server's timeout.
 const QUEUE_LIMIT: Duration = Duration::from_secs(15);
 
@@ -90,6 +96,9 @@ pub async fn serve_requests(stream: DuplexStream, identity: Arc<ServerConfig>, h
             let Some((status, text)) = handler(&received) else {
                 return Err(io::Error::other("the response is lost"));
             };
+            if text == DELAYED {
+                tokio::time::sleep(WEBHOOK_LIMIT).await;
+            }
             let is_throttled = text == THROTTLED;
             let mut response = http::Response::new(Body::new(text));
             if is_throttled {

@@ -23,11 +23,12 @@ use tokio::time::timeout;
 
 use self::binding::Existing;
 pub use self::binding::{Binding, NameError, Subject};
-pub use self::error::{CallError, names_admission};
+pub use self::error::{CallError, is_blocked_write, names_admission};
 pub use self::exchange::with_deadline;
 use self::exchange::{Answer, MAX_RESPONSE_BYTES, PROBE_TIMEOUT};
 pub use self::lease::{Lease, LeaseWatch, controller_address, controller_port, holder_host};
 pub use self::objects::Request;
+pub use self::secrets::SecretList;
 pub use super::etcd::{Channel, Credentials, OpenError};
 
 /// Timeout of the handshake on a stream that is already connected.

@@ -41,30 +41,46 @@ pub(super) fn accepted(path: &str) -> &'static str {
     }
 }
 
-impl Api {
-    /// Returns the namespace and name of every Secret, in the order of their last writes.
+/// A list of all Secrets that is read page by page, over any number of connections.
+#[derive(Default)]
+pub struct SecretList {
+    found: Vec<Metadata>,
+    /// The token with which the next page is requested.
+    token: String,
+}
+
+impl SecretList {
+    /// Reads the next page. Returns true if it was the last. After an error, the next call asks for the same page.
     ///
     /// # Errors
-    /// A request fails, for example because a Secret cannot be decrypted.
+    /// The request fails, for example because a Secret cannot be decrypted.
     #[boxed]
-    pub async fn secrets(&self) -> Result<Vec<(String, String)>, CallError> {
+    pub async fn read_page(&mut self, api: &Api) -> Result<bool, CallError> {
         let call = || "list the Secrets".to_owned();
-        let (mut all, mut token) = (Vec::new(), String::new());
-        loop {
-            let answer = self.send(Method::GET, &format!("{LIST}&continue={token}"), None).await?;
-            if answer.status != StatusCode::OK {
-                return Err(answer.into_error(call()));
-            }
-            let page: Page = serde_json::from_slice(&answer.text)
-                .map_err(|it| CallError::Broken(call(), it.into()))?;
-            all.extend(page.items.into_iter().flatten().map(|it| it.metadata));
-            token = page.metadata.r#continue;
-            if token.is_empty() {
-                break;
-            }
+        let answer =
+            api.send(Method::GET, &format!("{LIST}&continue={}", self.token), None).await?;
+        if answer.status != StatusCode::OK {
+            return Err(answer.into_error(call()));
         }
-        all.sort_by_cached_key(|it| it.resource_version.parse::<u64>().ok());
-        Ok(all.into_iter().map(|it| (it.namespace, it.name)).collect())
+        let page: Page = serde_json::from_slice(&answer.text)
+            .map_err(|it| CallError::Broken(call(), it.into()))?;
+        self.found.extend(page.items.into_iter().flatten().map(|it| it.metadata));
+        self.token = page.metadata.r#continue;
+        Ok(self.token.is_empty())
+    }
+
+    /// Returns the namespace and name of each Secret, in the order of their last writes.
+    pub fn into_names(mut self) -> Vec<(String, String)> {
+        self.found.sort_by_cached_key(|it| it.resource_version.parse::<u64>().ok());
+        self.found.into_iter().map(|it| (it.namespace, it.name)).collect()
+    }
+}
+
+impl Api {
+    /// Returns true if the server can list namespaces.
+    #[boxed]
+    pub async fn reads_namespaces(&self) -> bool {
+        self.probe("/api/v1/namespaces?limit=1").await.is_ok_and(|it| it.status == StatusCode::OK)
     }
 
     /// Lets the server read all Secrets, without returning any. It answers from its cache, unless that is stuck at a Secret which it cannot

@@ -234,6 +234,8 @@ async fn tells_refusal_from_passing_failure() {
         (409, r#"admission webhook "guard" denied the request"#, true),
         (500, r#"failed calling webhook "guard": connection refused"#, true),
         (504, "request did not complete within requested timeout", true),
+        (500, "policy 'labels' with binding 'all' denied request: no such key", true),
+        (409, r#"cannot update secrets "cert-manager-webhook-ca": it has been modified"#, false),
         (409, "the object has been modified", false),
         (401, "Unauthorized", false),
         (500, "etcdserver: leader changed", false),

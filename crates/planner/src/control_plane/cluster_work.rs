@@ -43,7 +43,7 @@ impl ClusterWork {
                 "Repair the webhook, or exempt the bindings from the policy, and apply again. Until then, the administrators may be locked out."
             }
             Self::Election => {
-                "Repair the webhook or policy, or exempt the Leases in kube-system from it, and apply again. Until then, no pod is created or scheduled."
+                "Remove that cause, and apply again. For a webhook or a policy, it is enough to exempt the Leases in kube-system. Until then, no pod is created or scheduled."
             }
             Self::Rewrite => {
                 "Remove that cause, and apply again. Until then, the API servers keep the previous keys, and the rotation is not finished."

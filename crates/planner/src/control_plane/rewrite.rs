@@ -37,6 +37,19 @@ fn sufficient_quota(space: Space) -> u64 {
     (needed.div_ceil(FILE_PERCENT) * 100).next_multiple_of(1 << 20)
 }
 
+/// Returns the action that makes room for a rewrite.
+fn advice(space: Space) -> String {
+    let defragmented = Space { file: space.in_use, ..space };
+    if 0 < secrets_that_fit(defragmented, space.in_use) {
+        return "Run `terraform-provider-ha defragment`, which frees the rest.".to_owned();
+    }
+    let quota = sufficient_quota(space).min(MAX_QUOTA);
+    if 0 < secrets_that_fit(Space { quota, ..defragmented }, space.in_use) {
+        return format!("Raise `quota_backend_bytes` to {quota}.");
+    }
+    "No quota would be enough: delete objects that you do not need, and run `terraform-provider-ha defragment`.".to_owned()
+}
+
 /// The reason why a rewrite ends before it has tried every Secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Interruption {
@@ -114,12 +127,11 @@ impl fmt::Display for Interruption {
         match self {
             Self::NoRoom(space) => write!(
                 f,
-                "More writes could fill etcd: its database has {}, of which {} are in use, and its quota is {}. Raise \
-                `quota_backend_bytes` to {}.",
+                "More writes could fill etcd: its database has {}, of which {} are in use, and its quota is {}. {}",
                 Size(space.file),
                 Size(space.in_use),
                 Size(space.quota),
-                sufficient_quota(*space).min(MAX_QUOTA)
+                advice(*space)
             ),
             Self::SpaceUnknown(cause) => {
                 write!(f, "No member of etcd reported how much room it has: {cause}.")
@@ -163,6 +175,22 @@ mod tests {
         for (file, in_use, live, expected) in cases {
             let space = Space { file: file * MIB, in_use: in_use * MIB, quota: 128 * MIB };
             assert_eq!(secrets_that_fit(space, live * MIB), expected, "{space:?}");
+        }
+    }
+
+    #[test]
+    fn advises_only_what_makes_room() {
+        // The file, its part in use and the quota in MiB.
+        let cases = [
+            (7900, 3000, 8192, "Run `terraform-provider-ha defragment`"),
+            (7900, 7000, 8192, "No quota would be enough"),
+            (7000, 7000, 7168, "No quota would be enough"),
+            (1600, 1600, 2048, "Raise `quota_backend_bytes` to 5"),
+        ];
+        for (file, in_use, quota, expected) in cases {
+            let space = Space { file: file * MIB, in_use: in_use * MIB, quota: quota * MIB };
+            let text = Interruption::NoRoom(space).to_string();
+            assert!(text.contains(expected), "{text}");
         }
     }
 

@@ -258,9 +258,7 @@ impl Fault {
             Self::NoRunc => "cannot start containers without runc",
             Self::MissingProgram(_) => "could not start again",
             Self::LockedOut => "refuses the administrators",
-            Self::Undecryptable { secret, .. } => {
-                return format!("cannot decrypt the Secret {secret}");
-            }
+            Self::Undecryptable { secret, .. } => return secret.to_string(),
             Self::UnusableDirectory(_) => "cannot use its snapshot directory",
             Self::FailedSnapshot(_) => "has failed to store its last snapshot",
             Self::SharedAddress(_) => "holds the virtual IP together with another node",

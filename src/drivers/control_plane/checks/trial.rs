@@ -47,7 +47,13 @@ impl Tried for ControlPlane<'_> {
             let write =
                 |stream| async { open(stream).await?.try_write().await.map(|()| Outcome::Passed) };
             let admit = |stream| async { try_admission(&open(stream).await?).await };
-            let lead = |stream| async { await_leaders(&open(stream).await?, managers).await };
+            let lead = |stream| async {
+                if self.round.is_report_overdue {
+                    let cause = "the API servers throttle the requests for the leases";
+                    return Ok(Outcome::Slow(cause.to_owned()));
+                }
+                await_leaders(&open(stream).await?, managers).await
+            };
             let (write, admission, leaders) = tokio::join!(
                 ask_api(&host, server.at, write),
                 self.compare_admission(ask_api(&host, server.at, admit)),

@@ -27,6 +27,7 @@ use tonic::Status;
 pub(crate) use self::objects::Objects;
 pub(crate) use self::programs::Programs;
 pub(crate) use self::proxy::PROXY;
+pub(crate) use self::tenants::LeaseObstacle;
 use crate::drivers::etcd_client;
 use crate::drivers::fake::machines::{self, Hosts, SimulatedPrograms};
 

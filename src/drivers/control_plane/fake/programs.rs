@@ -219,7 +219,7 @@ impl Programs {
         {
             let is_able = |at: &String| {
                 let is_there = !hosts.get(at).is_none_or(FakeHost::is_unreachable);
-                let may_write = !self.tenants.refuses_leases && !self.refuses_writes(at);
+                let may_write = self.tenants.lease_obstacle.is_none() && !self.refuses_writes(at);
                 let never_leads = self.flag(at, component, "kube-api-qps") == "0.001";
                 is_there && self.is_ready(at, now) && may_write && !never_leads
             };

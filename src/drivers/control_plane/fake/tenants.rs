@@ -4,12 +4,23 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clients::etcd::StatusResponse;
-use clients::kubernetes::fake::{Received, THROTTLED};
+use clients::kubernetes::fake::{DELAYED, Received, THROTTLED};
 use serde_json::json;
 use tokio::time::Instant;
 
 /// The time after which a compaction has removed the previous version of a Secret.
 const COMPACTED_AFTER: Duration = Duration::from_mins(10);
+
+/// A cause for which no controller becomes the leader.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LeaseObstacle {
+    /// A webhook refuses the writes.
+    Refusal,
+    /// A webhook on all resources hangs, and its failures are ignored.
+    Delay,
+    /// The provider's own test write passes.
+    Hidden,
+}
 
 /// The objects and the load of a cluster's users. The default is an empty cluster.
 #[derive(Clone, Default)]
@@ -22,12 +33,12 @@ pub(crate) struct Tenants {
     pub(crate) refused: BTreeSet<String>,
     /// The Secrets that were written again.
     pub(crate) rewritten: BTreeSet<String>,
-    /// True if a webhook refuses writes to the leader leases.
-    pub(crate) refuses_leases: bool,
+    /// The reason why the controllers cannot write their leases.
+    pub(crate) lease_obstacle: Option<LeaseObstacle>,
     /// True if a policy refuses new ConfigMaps.
     pub(crate) refuses_config_maps: bool,
-    /// True if etcd has a Secret whose key is lost, and that the running API servers have met.
-    pub(crate) has_undecryptable_secret: bool,
+    /// The error with which the API servers fail to list the Secrets.
+    pub(crate) secrets_error: Option<&'static str>,
     /// The time until which the API servers throttle all requests but those for their health.
     pub(crate) flooded_until: Option<Instant>,
     /// The size of all other data in etcd.
@@ -62,17 +73,26 @@ impl Tenants {
         if path != "/livez" && self.flooded_until.is_some_and(|it| Instant::now() < it) {
             return Some((429, THROTTLED.to_owned()));
         }
-        if self.refuses_leases && path.contains("/leases/") && request.method == "PATCH" {
-            return refusal();
+        let writes_lease = path.contains("/leases/") && request.method == "PATCH";
+        match self.lease_obstacle {
+            Some(LeaseObstacle::Refusal) if writes_lease => return refusal(),
+            Some(LeaseObstacle::Delay) if writes_lease => return Some((200, DELAYED.to_owned())),
+            Some(LeaseObstacle::Delay) if path.ends_with("/validatingwebhookconfigurations") => {
+                let rules = json!([{"apiGroups": ["*"], "resources": ["*"]}]);
+                let webhooks = json!([{"name": "guard.example.test", "rules": rules}]);
+                return Some((200, json!({"items": [{"webhooks": webhooks}]}).to_string()));
+            }
+            _ => {}
         }
         if self.refuses_config_maps && path.ends_with("/configmaps") {
             let message = "ValidatingAdmissionPolicy 'owners' denied request: a label is missing";
             return Some((422, json!({ "message": message }).to_string()));
         }
-        if self.has_undecryptable_secret && path == "/api/v1/secrets" {
-            return failure(
-                r#"unable to transform key "/registry/secrets/shop/lost": no matching prefix found"#,
-            );
+        if let (Some(error), "/api/v1/secrets") = (self.secrets_error, path) {
+            return failure(error);
+        }
+        if path == "/api/v1/namespaces" {
+            return Some((200, "{}".to_owned()));
         }
         let name = path.strip_prefix("/api/v1/namespaces/shop/secrets/")?;
         if self.refused.contains(name) {

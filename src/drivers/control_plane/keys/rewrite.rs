@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use clients::kubernetes::{Api, CallError};
+use clients::kubernetes::{Api, CallError, SecretList};
 use futures_util::future::join_all;
 use host::HostError;
 use planner::control_plane::Component;
@@ -109,16 +109,23 @@ impl Rewrite<'_> {
 
     /// Lists the Secrets. The outer error is a failure to connect.
     async fn list(&mut self) -> Result<Result<(), CallError>, HostError> {
-        let began = Instant::now();
+        let mut list = SecretList::default();
+        let mut api = self.connect().await?;
+        let mut progressed = Instant::now();
         loop {
-            match self.connect().await?.secrets().await {
+            match list.read_page(&api).await {
+                Ok(true) => break,
+                Ok(false) => progressed = Instant::now(),
                 // `--goaway-chance` ends a connection after about a thousand requests.
-                Err(CallError::Broken(..)) if began.elapsed() < STALL_LIMIT => {
+                Err(CallError::Broken(..)) if progressed.elapsed() < STALL_LIMIT => {
                     sleep(RETRY_PAUSE).await;
+                    api = self.connect().await?;
                 }
-                listed => return Ok(listed.map(|all| self.pending = all.into())),
+                Err(error) => return Ok(Err(error)),
             }
         }
+        self.pending = list.into_names().into();
+        Ok(Ok(()))
     }
 
     /// Tries every pending Secret, and returns the reason if it has to end before.

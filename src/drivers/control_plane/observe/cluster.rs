@@ -4,22 +4,31 @@
 use std::time::Duration;
 
 use clients::kubernetes::{Api, Binding, CallError, names_admission};
+use futures_util::future::try_join_all;
 use host::HostError;
 use planner::control_plane::{ClusterWork, Component, KUBELET_CLIENT};
+use planner::extensions::{Extension, WEBHOOKS};
 use planner::health::{About, Finding};
+use planner::name::List;
 use planner::undecryptable::UndecryptableSecret;
 use tokio::time::{Instant, timeout};
 
 use super::readiness::{OBSERVATION_LIMIT, Server};
 use crate::drivers::control_plane::access::{ADMINISTRATORS, Access, credentials};
-use crate::drivers::control_plane::{CONTROLLERS, ControlPlane, PostponedWork};
+use crate::drivers::control_plane::{CONTROLLERS, ControlPlane, HostObservation, PostponedWork};
 use crate::engine::Fleet;
 
 /// The time in which a standby takes a vacant lease, unless something prevents it.
 const ELECTION_LIMIT: Duration = Duration::from_secs(20);
 
-/// The time after which no restart waits for a leader any more. Only a restart with other settings may bring one.
+/// The time after which nothing waits for a leader any more. What the rest of the apply does may bring one.
 const LEADER_PATIENCE: Duration = Duration::from_mins(1);
+
+/// The time after which a controller gives up a write to its Lease: half of `--leader-elect-renew-deadline`.
+const LEASE_WRITE_LIMIT: Duration = Duration::from_secs(5);
+
+/// The time for which a busy API server may take to report the leaders. It queues a request for 15 s at most.
+const REPORT_LIMIT: Duration = Duration::from_secs(20);
 
 /// The cluster-wide state that a ready API server reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -68,9 +77,16 @@ async fn missing_binding(api: &Api) -> Result<Option<&'static str>, CallError> {
     Ok(None)
 }
 
-/// Returns the Secret that an API server cannot decrypt, if it names one.
+/// Returns the Secret that an API server cannot decrypt. A server that is starting names it with status 429. An error without a name counts
+/// only if it is an internal one, and the server can read other objects.
 pub(crate) async fn undecryptable_secret(api: &Api) -> Option<UndecryptableSecret> {
-    UndecryptableSecret::named_in(&api.check_secrets().await.err()?.to_string())
+    let error = api.check_secrets().await.err()?;
+    if let Some(named) = UndecryptableSecret::named_in(&error.to_string()) {
+        return Some(named);
+    }
+    let message = error.internal_error()?;
+    let is_only_fault = api.reads_namespaces().await;
+    is_only_fault.then(|| UndecryptableSecret::Unnamed(message.to_owned()))
 }
 
 impl ControlPlane<'_> {
@@ -104,7 +120,7 @@ impl ControlPlane<'_> {
             if !api.is_ready().await.ok()? {
                 return None;
             }
-            Some(Reported::read(&api).await)
+            timeout(REPORT_LIMIT, Reported::read(&api)).await.ok()
         };
         self.ask_any_server(read).await
     }
@@ -113,8 +129,28 @@ impl ControlPlane<'_> {
         self.ask_any_server(|api| async move { undecryptable_secret(&api).await }).await
     }
 
+    /// Returns true if nothing waits for the leaders any more, because a lease stays vacant or no API server reports the leases.
     pub(crate) fn is_election_overdue(&self) -> bool {
+        self.round.is_report_overdue || self.stays_vacant()
+    }
+
+    fn stays_vacant(&self) -> bool {
         self.round.vacant_since.is_some_and(|it| LEADER_PATIENCE <= it.elapsed())
+    }
+
+    /// Postpones the election if a lease stays vacant although nothing in the cluster is seen to prevent it.
+    pub(crate) fn postpone_unexplained_election(&mut self) {
+        let is_recorded =
+            |it: &HostObservation| it.host_state.postponed.contains_key(&ClusterWork::Election);
+        let is_still_vacant =
+            self.round.vacant_since.is_some() && self.observations.values().any(is_recorded);
+        if self.postponed.contains_key(&ClusterWork::Election) {
+            return;
+        }
+        if self.stays_vacant() || is_still_vacant {
+            let cause = "A leader's Lease stays vacant. The logs of the controller managers and schedulers have the cause.";
+            self.postpone(PostponedWork::new(ClusterWork::Election, cause.to_owned()));
+        }
     }
 
     /// Looks for the cause if a lease stays vacant.
@@ -131,7 +167,7 @@ impl ControlPlane<'_> {
         }
     }
 
-    /// Postpones the election if a lease is vacant, and a webhook or a policy refuses writes to it.
+    /// Postpones the election if a lease is vacant, and a webhook or a policy refuses or delays writes to it.
     pub(crate) async fn postpone_refused_election(&mut self) {
         if self.round.vacant_since.is_none() || self.postponed.contains_key(&ClusterWork::Election)
         {
@@ -145,16 +181,36 @@ impl ControlPlane<'_> {
     }
 }
 
-/// Describes the refusal of a write to a leader lease, if a webhook or a policy refuses one.
+/// Describes the failure of a write to a leader lease, if a webhook or a policy refuses or delays one.
 async fn refused_lease(api: &Api) -> Option<String> {
     for component in CONTROLLERS {
-        if let Err(error) = api.try_lease_write(component.program()).await
-            && let Some(message) = error.refusal().filter(|it| names_admission(it))
-        {
-            return Some(format!("Kubernetes refused a write to the Lease {component}: {message}"));
+        match timeout(LEASE_WRITE_LIMIT, api.try_lease_write(component.program())).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => {
+                if let Some(message) = error.refusal().filter(|it| names_admission(it)) {
+                    return Some(format!(
+                        "Kubernetes refused a write to the Lease {component}: {message}"
+                    ));
+                }
+            }
+            Err(_) => {
+                let webhooks = webhooks_on_leases(api).await?;
+                return Some(format!(
+                    "A write to the Lease {component} took longer than the 5 s that a controller waits. These webhooks see it: {}.",
+                    List(&webhooks)
+                ));
+            }
         }
     }
     None
+}
+
+/// Returns the names of the webhooks whose rules match Leases, or `None` if none is found.
+async fn webhooks_on_leases(api: &Api) -> Option<Vec<String>> {
+    let listed = try_join_all(WEBHOOKS.map(|path| api.list::<Extension>(path, "")));
+    let all = timeout(OBSERVATION_LIMIT, listed).await.ok()?.ok()?;
+    let names: Vec<_> = all.iter().flatten().flat_map(Extension::webhooks_on_leases).collect();
+    (!names.is_empty()).then_some(names)
 }
 
 /// Asks the first ready API server for the provider's role bindings. Returns a finding if one is missing.

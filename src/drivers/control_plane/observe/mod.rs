@@ -11,7 +11,7 @@ mod service_route;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use formats::etcd_proxy::Status;
 use formats::service::environment_path;
@@ -71,6 +71,8 @@ pub struct HostObservation {
     pub(super) copies: Copies,
     /// The components that have exited several times since they were started, and have no process now.
     pub(super) looping: BTreeSet<Component>,
+    /// The age of the API server's process.
+    pub(super) server_age: Duration,
     pub(super) host_state: HostState,
     pub(super) renewal: Change,
     pub(super) proxy: Proxy,
@@ -376,6 +378,7 @@ fn assemble(
         has_desired_issuers: raw.has_desired_issuers()?,
         copies,
         looping: raw.looping(),
+        server_age: Duration::from_secs(raw.unit(Component::ApiServer).map_or(0, |it| it.age)),
         host_state: raw.host_state.clone(),
         ca_rotation: raw.ca_rotation.clone(),
         renewal,

@@ -20,6 +20,9 @@ use crate::engine::{FleetKey, poll_until};
 
 /// The time after which an unready component counts as stuck. An API server needs 3 s, or more if all start at once on few CPUs.
 const STUCK_AFTER: Duration = Duration::from_mins(1);
+/// The age until which an unready API server that keeps running counts as starting, as in kubeadm. Since Kubernetes 1.36 it waits for
+/// up to a minute for its caches.
+const START_LIMIT: Duration = Duration::from_mins(4);
 /// The maximum time that one observation waits for a component. A component that has not answered by then counts as not ready.
 pub(super) const OBSERVATION_LIMIT: Duration = Duration::from_secs(4);
 /// The interval between two probes of a starting component.
@@ -48,6 +51,8 @@ pub(crate) struct Round {
     pub(super) vacant_since: Option<Instant>,
     /// The time at which the cause of a vacant lease was last looked for.
     pub(super) cause_sought: Option<Instant>,
+    /// True if the API servers have had their time to report the leases, and have not done so since.
+    pub(crate) is_report_overdue: bool,
     /// True if the planner had to wait after the last round.
     pub(crate) planner_waits: bool,
 }
@@ -121,6 +126,13 @@ impl ControlPlane<'_> {
         }
         self.round.refusing = refusing;
         self.round.conclude(&alive, serves, &reported);
+        self.round.note_report(needs_report);
+        let has_slow_server = self.round.stuck.iter().any(|(_, it)| *it == Component::ApiServer);
+        if has_slow_server && Box::pin(self.find_undecryptable()).await.is_none() {
+            for (key, observation) in observations {
+                self.round.wait_for_young_server(key, observation.server_age);
+            }
+        }
         // An API server that knows none of etcd's members cannot become ready.
         let is_cut_off = |key: &FleetKey| {
             let list = observations[key].etcd_servers();
@@ -238,7 +250,7 @@ pub(crate) async fn open_if_ready(
 
 /// Returns true if an API server becomes ready before it counts as stuck.
 pub(crate) async fn becomes_ready(host: &Host, server: Server, credentials: &Credentials) -> bool {
-    timeout(STUCK_AFTER, until_ready(host, server, credentials)).await.is_ok()
+    timeout(START_LIMIT, until_ready(host, server, credentials)).await.is_ok()
 }
 
 /// Returns true if an API server is ready now.
@@ -313,6 +325,29 @@ impl Round {
     fn lacks_report(&self) -> bool {
         let is_served = self.serves.iter().any(|(_, it)| *it == Component::ApiServer);
         is_served && (self.holders.is_none() || self.has_admins.is_none())
+    }
+
+    /// Ends the wait for the leases if a ready API server has not reported them although this round has waited for that.
+    fn note_report(&mut self, has_waited: bool) {
+        if self.holders.is_some() {
+            self.is_report_overdue = false;
+        } else if has_waited && self.lacks_report() {
+            tracing::warn!(
+                "the API servers throttle requests, so restarts go on without regard to the leaders"
+            );
+            self.is_report_overdue = true;
+        }
+    }
+
+    /// Gives more time to an API server that has kept running since its start. `age` is that of its process.
+    fn wait_for_young_server(&mut self, key: &FleetKey, age: Duration) {
+        let at = (key.clone(), Component::ApiServer);
+        let unready = self.since.get(&at).map(Instant::elapsed).unwrap_or_default();
+        // The age is in whole seconds, and from before the probes.
+        let has_kept_running = unready < age + 3 * OBSERVATION_LIMIT;
+        if has_kept_running && age < START_LIMIT {
+            self.stuck.remove(&at);
+        }
     }
 
     /// Returns true if both leases had a holder in the last round.
@@ -401,6 +436,28 @@ mod tests {
         assert_eq!(observe(&mut round, &[SERVER, MANAGER]), (Unit::Running, Unit::Running));
         // The server becomes unready again, and gets a new startup period.
         assert_eq!(observe(&mut round, &[]), (Unit::Starting, Unit::Starting));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn gives_four_minutes_to_server_that_keeps_running() {
+        let key = FleetKey::from("a");
+        let alive = BTreeMap::from([(key.clone(), BTreeSet::from([SERVER]))]);
+        // The seconds for which the server has been unready, and the age of its process.
+        let cases = [
+            (70, 71, Unit::Starting),
+            (230, 228, Unit::Starting),
+            (241, 241, Unit::Stuck),
+            (70, 20, Unit::Stuck),
+            (70, 3600, Unit::Stuck),
+        ];
+        for (unready, age, expected) in cases {
+            let mut round = Round::default();
+            round.conclude(&alive, BTreeSet::new(), &[]);
+            tokio::time::advance(Duration::from_secs(unready)).await;
+            round.conclude(&alive, BTreeSet::new(), &[]);
+            round.wait_for_young_server(&key, Duration::from_secs(age));
+            assert_eq!(unit(&round, SERVER), expected, "{unready} {age}");
+        }
     }
 
     #[test]

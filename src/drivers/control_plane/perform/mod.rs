@@ -12,7 +12,7 @@ pub(super) mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clients::kubernetes::names_admission;
+use clients::kubernetes::is_blocked_write;
 use host::HostError;
 use host::messages::BindAdministratorsRequest;
 use host::messages::service_request::Action;
@@ -219,7 +219,7 @@ impl ControlPlane<'_> {
             .await
         });
         match most_severe(bound.await) {
-            Err(HostError::Failed { reason, .. }) if names_admission(&reason) => {
+            Err(HostError::Failed { reason, .. }) if is_blocked_write(&reason) => {
                 let cause = format!("Kubernetes refused a request: {reason}");
                 self.postpone(PostponedWork::new(ClusterWork::Bindings, cause));
                 Ok(())

@@ -1,4 +1,4 @@
-//! Validating webhooks on Secrets and Nodes, whose server runs in the test's process and allows every request.
+//! Validating webhooks on Secrets, Nodes and Leases, whose server runs in the test's process and allows every request.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -20,6 +20,9 @@ pub const ON_SECRETS: &str = "secrets.example.test";
 
 /// The name of the webhook on Nodes.
 pub const ON_NODES: &str = "nodes.example.test";
+
+/// The name of the webhook on Leases.
+pub const ON_LEASES: &str = "leases.example.test";
 
 /// The behaviour of the server.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -87,6 +90,11 @@ impl Webhooks {
         self.register(kubectl, ON_NODES, "nodes", &["UPDATE", "DELETE"], "Fail");
     }
 
+    /// Registers the webhook for changed Leases. API servers ignore its failures.
+    pub fn watch_leases(&self, kubectl: &Kubectl) {
+        self.register(kubectl, ON_LEASES, "leases", &["UPDATE"], "Ignore");
+    }
+
     fn register(
         &self,
         kubectl: &Kubectl,
@@ -105,7 +113,7 @@ impl Webhooks {
                 "sideEffects": "None",
                 "failurePolicy": failure_policy,
                 "clientConfig": { "url": format!("https://{}/", self.address), "caBundle": BASE64_STANDARD.encode(&self.shared.trust.pem) },
-                "rules": [{ "apiGroups": [""], "apiVersions": ["v1"], "operations": operations, "resources": [resource] }],
+                "rules": [{ "apiGroups": ["*"], "apiVersions": ["v1"], "operations": operations, "resources": [resource] }],
             }],
         })]);
     }

@@ -61,7 +61,7 @@ pub struct Observed {
 pub struct InCluster {
     /// The work that this run has tried, and leaves to a later apply.
     pub postponed: BTreeSet<ClusterWork>,
-    /// True if a leader lease has been vacant for much longer than an election takes.
+    /// True if a leader lease has been vacant for much longer than an election takes, or if the API servers are too busy to report it.
     pub is_election_overdue: bool,
     /// A Secret that a running API server cannot decrypt.
     pub undecryptable: Option<UndecryptableSecret>,

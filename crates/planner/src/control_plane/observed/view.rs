@@ -97,7 +97,7 @@ impl<'a> View<'a> {
         }
         let Some(leaders) = &self.observed.leaders else {
             return Some(Next::Wait(
-                "an API server to report the leaders of the controller manager and the scheduler"
+                "an API server to report the leaders of the controller manager and the scheduler; a busy one throttles that request"
                     .to_owned(),
             ));
         };

@@ -176,7 +176,8 @@ fn controllers(view: &View, version: Version) -> PhaseResult {
             return Some(Next::Wait(format!("{component} on {name} to become ready")));
         }
     }
-    if view.has_postponed(ClusterWork::Election) {
+    // The load balancers and the kubelets come after this resource, and may be what an election needs.
+    if view.has_postponed(ClusterWork::Election) || view.observed.in_cluster.is_election_overdue {
         return None;
     }
     let missing = view.observed.leaders.as_ref()?.missing()?;

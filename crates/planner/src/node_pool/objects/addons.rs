@@ -10,6 +10,12 @@ use crate::control_plane::Version;
 use crate::node_pool::ClusterSettings;
 use crate::node_pool::desired::addon_versions::{ANNOTATION, AddonVersions, FIRST_COREDNS};
 
+/// The name, number and protocol of each port of CoreDNS.
+const COREDNS_PORTS: [(&str, u16, &str); 3] =
+    [("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP")];
+/// The limit of open queries to the upstream servers. Without it, a slow upstream makes CoreDNS run out of memory.
+const FORWARD_LIMIT: &str = " {\n        max_concurrent 1000\n    }";
+
 /// Returns the objects of kube-proxy and CoreDNS, each marked with whether this pool wants it installed.
 pub fn addons(
     cluster: &ClusterSettings,
@@ -117,7 +123,11 @@ fn kube_proxy(cluster: &ClusterSettings, registry: &str, version: Version) -> Ve
 fn coredns(cluster: &ClusterSettings, registry: &str, version: &str) -> Vec<Object> {
     let (at, (account, subjects)) = ((SYSTEM, "coredns"), account("coredns"));
     let labels = json!({ "k8s-app": "kube-dns" });
-    let config = config_map(at, &json!({ "Corefile": corefile(&cluster.domain) }));
+    let config_of = |corefile: &str| config_map(at, &json!({ "Corefile": corefile }));
+    let corefile = corefile(&cluster.domain);
+    let config = config_of(&corefile);
+    // CoreDNS reloads its file. The pod template has the digest of the file without this limit, so that adding it replaces no pod.
+    let unlimited = config_of(&corefile.replace(FORWARD_LIMIT, ""));
     let spread_over = |keys: &[&str]| {
         let term = |key: &&str| json!({ "weight": 100, "podAffinityTerm": { "labelSelector": { "matchLabels": labels }, "topologyKey": key } });
         json!({ "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": keys.iter().map(term).collect::<Vec<_>>() } })
@@ -148,13 +158,13 @@ fn coredns(cluster: &ClusterSettings, registry: &str, version: &str) -> Vec<Obje
         }],
         "volumes": [{ "name": "config", "configMap": { "name": "coredns" } }],
     });
-    let mut deployment = workload("kube-dns", &config, &pod);
+    let mut deployment = workload("kube-dns", &unlimited, &pod);
     deployment["spec"]["replicas"] = 2.into();
     if version != FIRST_COREDNS {
         deployment["metadata"]["annotations"][ANNOTATION] = version.into();
     }
     let mut deployment = Object::new("apps/v1", "Deployment", at, deployment).reading(&config);
-    // The digest does not cover these preferences, so that an update of the provider replaces no pod. They come with the next real change.
+    // The digest covers neither these preferences nor the ports, so that an update of the provider replaces no pod. They come with the next real change.
     let mut affinity = spread_over(&["kubernetes.io/hostname", ZONE_LABEL]);
     let is_worker =
         json!({ "key": "node-role.kubernetes.io/control-plane", "operator": "DoesNotExist" });
@@ -162,12 +172,21 @@ fn coredns(cluster: &ClusterSettings, registry: &str, version: &str) -> Vec<Obje
     affinity["nodeAffinity"] =
         json!({ "preferredDuringSchedulingIgnoredDuringExecution": [workers] });
     deployment.body["spec"]["template"]["spec"]["affinity"] = affinity;
-    let ports = [("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP")]
-        .map(|it| json!({ "name": it.0, "port": it.1, "protocol": it.2 }));
+    let ports_as = |field: &str| {
+        COREDNS_PORTS.map(
+            |(name, port, protocol)| json!({ "name": name, field: port, "protocol": protocol }),
+        )
+    };
+    deployment.body["spec"]["template"]["spec"]["containers"][0]["ports"] =
+        json!(ports_as("containerPort"));
     let service = json!({
         "metadata": { "labels": labels },
-        "spec": { "clusterIP": cluster.dns_address(), "selector": labels, "ports": ports },
+        "spec": { "clusterIP": cluster.dns_address(), "selector": labels, "ports": ports_as("port") },
     });
+    // The digest does not cover these annotations either, so that an update of the provider undoes no edit of the Service.
+    let mut service = Object::new("v1", "Service", (SYSTEM, "kube-dns"), service);
+    service.body["metadata"]["annotations"]["prometheus.io/port"] = "9153".into();
+    service.body["metadata"]["annotations"]["prometheus.io/scrape"] = "true".into();
     let budget = json!({ "maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow", "selector": { "matchLabels": labels } });
     let rules = json!([
         { "apiGroups": [""], "resources": ["endpoints", "services", "pods", "namespaces"], "verbs": ["list", "watch"] },
@@ -179,7 +198,7 @@ fn coredns(cluster: &ClusterSettings, registry: &str, version: &str) -> Vec<Obje
         role,
         binding,
         config,
-        Object::new("v1", "Service", (SYSTEM, "kube-dns"), service),
+        service,
         deployment,
         Object::new("policy/v1", "PodDisruptionBudget", at, json!({ "spec": budget })),
     ]
@@ -199,7 +218,7 @@ fn corefile(domain: &str) -> String {
         fallthrough in-addr.arpa ip6.arpa
     }}
     prometheus :9153
-    forward . /etc/resolv.conf
+    forward . /etc/resolv.conf{FORWARD_LIMIT}
     cache 30
     loop
     reload
@@ -337,6 +356,19 @@ pub(crate) mod tests {
         let written = read(written);
         assert_eq!(written.data, found.data);
         assert_eq!(read(over(&written)).data, found.data);
+    }
+
+    #[test]
+    fn gives_coredns_limit_ports_and_annotations_of_kubeadm() {
+        let all = coredns(&cluster(), "registry.k8s.io", FIRST_COREDNS);
+        let body = |title: &str| &all.iter().find(|it| it.title() == title).unwrap().body;
+        let corefile = body("ConfigMap coredns")["data"]["Corefile"].as_str().unwrap();
+        assert!(corefile.contains("resolv.conf {\n        max_concurrent 1000\n    }\n"));
+        let container = &body("Deployment coredns")["spec"]["template"]["spec"]["containers"][0];
+        let metrics = json!({ "name": "metrics", "containerPort": 9153, "protocol": "TCP" });
+        assert_eq!(container["ports"][2], metrics);
+        let annotations = &body("Service kube-dns")["metadata"]["annotations"];
+        assert_eq!(annotations["prometheus.io/scrape"], "true");
     }
 
     #[test]

@@ -8,6 +8,7 @@ use testkit::hosts::Failure;
 use tokio::time::Instant;
 
 use super::*;
+use crate::drivers::control_plane::fake::LeaseObstacle;
 
 const REWRITE_POSTPONED: &str = "Some Secrets are not encrypted again yet";
 const ENDPOINT: &str = "127.0.0.1:1";
@@ -147,34 +148,72 @@ async fn restarts_no_api_server_that_throttles() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn raises_limits_of_api_servers_that_throttle() {
+    let (machines, mut engine) = with_secrets(&plain("a1 b2 c3"), 0).await;
+    let began = Instant::now();
+    machines.programs().tenants.flooded_until = Some(began + Duration::from_hours(2));
+    let raised = json!({
+        "api_server": {"extra_args": ["--max-requests-inflight=2000"]},
+        "scheduler": {"extra_args": ["--v=2"]},
+    });
+    engine.apply(&machines, Some(&spec("a1 b2 c3", &raised))).await.unwrap();
+    assert!(began.elapsed() < Duration::from_mins(15), "{:?}", began.elapsed());
+    machines.programs().tenants.flooded_until = None;
+    assert!(engine.has_empty_plan(&machines, Some(&spec("a1 b2 c3", &raised))).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn restarts_no_api_server_while_secret_is_undecryptable() {
+    let named = "cannot decrypt the Secret shop/lost";
+    let cases = [
+        (
+            r#"unable to transform key "/registry/secrets/shop/lost": no matching prefix found"#,
+            named,
+        ),
+        (
+            "StorageError: corrupt object, Code: 7, Key: /registry/secrets/shop/lost, ResourceVersion: 0",
+            named,
+        ),
+        ("a later wording", "cannot read the Secrets from etcd (a later wording)"),
+    ];
     let (machines, mut engine) = with_secrets(&plain("a1 b2"), 0).await;
     let before = processes(&machines);
-    machines.programs().tenants.has_undecryptable_secret = true;
-    for edit in [spec("a1 b2", &json!({"shutdown_delay": "7s"})), rotated("a1 b2")] {
-        let error = engine.apply(&machines, Some(&edit)).await.unwrap_err();
-        assert!(error.contains("cannot decrypt the Secret shop/lost"), "{error}");
-        assert_eq!(processes(&machines), before);
+    for (answer, expected) in cases {
+        machines.programs().tenants.secrets_error = Some(answer);
+        for edit in [spec("a1 b2", &json!({"shutdown_delay": "7s"})), rotated("a1 b2")] {
+            let error = engine.apply(&machines, Some(&edit)).await.unwrap_err();
+            assert!(error.contains(expected), "{error}");
+            assert_eq!(processes(&machines), before);
+        }
     }
-    machines.programs().tenants.has_undecryptable_secret = false;
+    machines.programs().tenants.secrets_error = None;
     assert!(engine.has_empty_plan(&machines, Some(&plain("a1 b2"))).await);
 }
 
 #[tokio::test(start_paused = true)]
-async fn recovers_although_webhook_refuses_leases() {
-    let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
-    machines.programs().tenants.refuses_leases = true;
-    let config = with_bundle(&json!(*BUNDLE));
-    for _ in 0..2 {
+async fn recovers_although_no_leader_is_elected() {
+    let cases = [
+        (LeaseObstacle::Refusal, "failed calling webhook \"guard.example.test\""),
+        (LeaseObstacle::Delay, "These webhooks see it: guard.example.test"),
+        (LeaseObstacle::Hidden, "Lease stays vacant"),
+    ];
+    for (obstacle, cause) in cases {
+        let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
+        machines.programs().tenants.lease_obstacle = Some(obstacle);
+        let config = with_bundle(&json!(*BUNDLE));
         engine.apply(&machines, Some(&config)).await.unwrap();
-        let warnings = &engine.warnings;
-        assert!(warnings.contains("The controllers cannot elect a leader"), "{warnings}");
-        assert!(!engine.has_empty_plan(&machines, Some(&config)).await);
-    }
+        assert!(engine.warnings.contains(cause), "{}", engine.warnings);
+        for _ in 0..2 {
+            let warnings = &engine.warnings;
+            assert!(warnings.contains("The controllers cannot elect a leader"), "{warnings}");
+            assert!(!engine.has_empty_plan(&machines, Some(&config)).await);
+            engine.apply(&machines, Some(&config)).await.unwrap();
+        }
 
-    machines.programs().tenants.refuses_leases = false;
-    engine.apply(&machines, Some(&config)).await.unwrap();
-    assert!(engine.has_empty_plan(&machines, Some(&config)).await);
+        machines.programs().tenants.lease_obstacle = None;
+        engine.apply(&machines, Some(&config)).await.unwrap();
+        assert!(engine.has_empty_plan(&machines, Some(&config)).await);
+    }
 }
 
 #[tokio::test(start_paused = true)]
