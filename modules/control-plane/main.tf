@@ -203,6 +203,7 @@ resource "ha_control_plane" "this" {
     environment_wo_version = var.scheduler.environment_wo_version
   }
 
+  scheduler_config          = var.scheduler_config
   feature_gates             = var.feature_gates
   enable_admission_plugins  = var.enable_admission_plugins
   disable_admission_plugins = var.disable_admission_plugins

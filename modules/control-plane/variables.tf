@@ -433,6 +433,12 @@ variable "scheduler" {
   nullable = false
 }
 
+variable "scheduler_config" {
+  description = "A `KubeSchedulerConfiguration` in YAML, for profiles, plugins and extenders. The provider sets the connection and the leader election."
+  type        = string
+  default     = null
+}
+
 variable "component_environment_wo" {
   description = "Secret environment variables for each component. They are not stored in the state. Set `environment_wo_version` in the component's variable, such as `api_server`, and increase it to send new values."
   type = object({

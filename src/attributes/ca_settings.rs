@@ -2,8 +2,8 @@
 
 mod plan;
 
-use planner::pki::Certificate;
 use planner::pki::rotation::{CaSpec, CaSpecs, MAIN, Signer, issuers};
+use planner::pki::{Certificate, standard_pem};
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::model;
 use tfplugin::path::Path;
@@ -12,7 +12,7 @@ use tfplugin::value::Value;
 pub(crate) use self::plan::{CaPlan, Known};
 use crate::reports::explain::refused;
 use crate::validation::checks::document_size;
-use crate::validation::pem::{check_key, clean, signing_key};
+use crate::validation::pem::{check_key, signing_key};
 
 pub(crate) const STARTS_ROTATION: &str =
     "services restart one at a time to trust the new CA in addition to the previous one";
@@ -86,7 +86,7 @@ impl CaSettings {
     /// Parses and validates `ca`. The certificates of the chain may be in any order.
     fn signer(&self) -> Result<Option<Signer>, Diagnostic> {
         let it = self.own.or_default();
-        let Some(text) = it.certificate.known().map(|it| clean(it)) else { return Ok(None) };
+        let Some(text) = it.certificate.known() else { return Ok(None) };
         let wrong = |why: &str| self.refused("certificate", why);
         let mut all = Certificate::parse_all(text.as_bytes()).map_err(|it| {
             wrong(&format!("The value must consist of PEM certificates, but {it}."))
@@ -97,7 +97,14 @@ impl CaSettings {
                 all.len()
             )));
         }
-        let [own] = &issuers(&text)[..] else {
+        let lacks_issuer = |it: &&Certificate| !all.iter().any(|above| it.is_signed_by(above));
+        let mut unverified = all.iter().filter(lacks_issuer);
+        if unverified.any(|it| all.iter().any(|above| it.has_unknown_signature_of(above))) {
+            return Err(wrong(
+                "The provider cannot verify a signature in the chain. It supports RSA, Ed25519, and ECDSA with P-256, P-384 or P-521. Use a CA below a root with such a key.",
+            ));
+        }
+        let [own] = &issuers(text)[..] else {
             return Err(wrong(
                 "The certificates are not in one chain. Keep only the CA and its issuers.",
             ));
@@ -113,7 +120,7 @@ impl CaSettings {
             ));
         }
         let mut key = String::new();
-        if let Some(text) = it.private_key_wo.known().map(|it| clean(it)) {
+        if let Some(text) = it.private_key_wo.known().map(|it| standard_pem(it)) {
             check_key(&text, own).map_err(|why| self.refused("private_key_wo", why))?;
             let why = "The key type is not supported. Use a CA with an ECDSA P-256 or P-384 key, or an RSA key of 2048, 3072 or 4096 bits.";
             key = signing_key(&text).ok_or_else(|| self.refused("private_key_wo", why))?;

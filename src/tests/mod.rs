@@ -4,5 +4,6 @@
 pub(crate) mod fake_engine;
 #[allow(clippy::large_futures, reason = "the tests call resources directly")]
 pub(crate) mod messages;
+mod pem;
 pub(crate) mod plans;
 pub(crate) mod released;

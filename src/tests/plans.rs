@@ -36,6 +36,16 @@ pub(crate) fn applied<M: Model>(config: &Json, reported: impl FnOnce(&mut M)) ->
     (model, state)
 }
 
+/// Returns the model of a configuration as it is written, or `None` if the schema refuses it.
+pub(crate) fn checked<M: Model>(config: &Json) -> Option<M> {
+    let schema = M::schema(0);
+    let config = datum(config, schema.ty());
+    if plan::check(&schema.attributes, &config).has_errors() {
+        return None;
+    }
+    decode(&config).ok()
+}
+
 /// Validates and plans a configuration as Terraform does. Returns no plan if the validation fails.
 pub(crate) async fn planned<R: Resource<Provider = Ha>>(
     resource: &R,

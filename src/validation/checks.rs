@@ -98,16 +98,18 @@ pub(crate) fn root() -> Check {
     })
 }
 
-/// Accepts text that begins with a PEM certificate.
+/// Accepts the certificates that a resource reports in its `access`.
 pub(crate) fn certificates() -> Check {
-    text("PEM that begins with `-----BEGIN CERTIFICATE-----`", |it| {
-        it.trim_start().starts_with("-----BEGIN CERTIFICATE-----")
+    text("certificates in PEM, as the resource reports them", |it| {
+        it.trim_start().starts_with("-----BEGIN CERTIFICATE-----") && super::pem::readable(it) == it
     })
 }
 
-/// Accepts a bundle of CA certificates, which may have a byte order mark and comments.
+/// Accepts a bundle of CA certificates, which may have comments.
 pub(crate) fn ca_bundle() -> Check {
-    text("PEM with `-----BEGIN CERTIFICATE-----`", |it| it.contains("-----BEGIN CERTIFICATE-----"))
+    text("PEM in which every block is a whole `CERTIFICATE`", |it| {
+        planner::pki::Certificate::parse_all(it.as_bytes()).is_ok()
+    })
 }
 
 /// Limits the size of a document. YAML documents are checked by their parser instead, which also limits their nesting.
@@ -210,11 +212,7 @@ mod tests {
     #[test]
     fn validates_other_texts() {
         check(&certificates(), &["\n-----BEGIN CERTIFICATE-----\nMII"], &["", "/etc/ca.pem"]);
-        check(
-            &ca_bundle(),
-            &["\u{feff}# Root\n-----BEGIN CERTIFICATE-----\nMII"],
-            &["/etc/ca.pem"],
-        );
+        check(&ca_bundle(), &[], &["/etc/ca.pem", "-----BEGIN CERTIFICATE-----\nMII"]);
         check(&document_size(), &[&"a".repeat(1 << 20)], &[&"a".repeat((1 << 20) + 1)]);
         check(
             &url(),

@@ -3,3 +3,4 @@
 pub(crate) mod checks;
 pub(crate) mod client_certificate;
 pub(crate) mod pem;
+pub(crate) mod unknown_fields;

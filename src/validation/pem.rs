@@ -10,21 +10,18 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 use sha256::Sha256;
 
-/// Removes byte order marks, carriage returns, indentation and empty lines.
-pub(crate) fn clean(pem: &str) -> String {
-    pem.replace('\u{feff}', "")
-        .split(['\r', '\n'])
-        .map(str::trim)
-        .filter(|it| !it.is_empty())
-        .flat_map(|it| [it, "\n"])
-        .collect()
-}
-
-/// Makes a bundle of CA certificates readable for PEM parsers, which skip a block whose first line has a byte order mark or
-/// is indented. A bundle that is readable already stays unchanged, because hosts store its text.
+/// Returns a bundle of certificates in a form that every program reads. One that has that form already stays unchanged, with its comments,
+/// because hosts store its text. So does text that is no bundle.
 pub(crate) fn readable(bundle: &str) -> String {
-    let is_readable = bundle.lines().any(|it| it.trim_end() == "-----BEGIN CERTIFICATE-----");
-    if is_readable { bundle.replace('\u{feff}', "") } else { clean(bundle) }
+    let bundle = bundle.replace('\u{feff}', "");
+    let Ok(certificates) = Certificate::parse_all(bundle.as_bytes()) else { return bundle };
+    let blocks: Vec<_> = certificates.iter().map(Certificate::pem).collect();
+    let lines = format!("\n{}\n", bundle.replace("\r\n", "\n"));
+    let has_all = blocks.iter().all(|it| lines.contains(&format!("\n{it}")));
+    if has_all && lines.matches("\n-----BEGIN").count() == blocks.len() {
+        return bundle;
+    }
+    blocks.concat()
 }
 
 /// Verifies that `pem` is the private key of `certificate`. The error is a message for the user.
@@ -64,22 +61,4 @@ pub(crate) fn signing_key(pem: &str) -> Option<String> {
             .to_vec()
     };
     Some(rcgen::KeyPair::try_from(pkcs8).ok()?.serialize_pem())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn repairs_only_unreadable_bundles() {
-        let plain = "-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n";
-        let indented = format!("  {}", plain.replace('\n', "\n  "));
-        for text in [format!("\u{feff}{plain}"), indented, plain.replace('\n', "\r")] {
-            assert_eq!(readable(&text), plain, "{text:?}");
-        }
-        assert_eq!(readable(&format!("\u{feff}{plain}").repeat(2)), plain.repeat(2));
-        for text in [plain.replace('\n', "\r\n"), format!("# Root\n\n{}", plain.trim_end())] {
-            assert_eq!(readable(&text), text);
-        }
-    }
 }

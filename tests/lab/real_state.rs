@@ -193,6 +193,24 @@ mod soak {
     }
 
     #[test]
+    fn switches_cpu_manager_policy() {
+        let Some(on) = Stacked::with_nodes(Engine::Terraform, 3) else { return };
+        let mut pool = pool();
+        let locals = on.at.path("locals.tf");
+        fs::write(&locals, format!("locals {{\n  pool = {pool}\n}}\n")).unwrap();
+        let nodes = format!("nodes = {{ w1 = {{ address = {:?} }} }}", on.lab.address(2));
+        let more = format!("{ONE_NODE}\nnode_pool = local.pool\n{nodes}");
+        let on = created(Some(on), &[0, 1], &more).unwrap();
+        on.install_pod_network();
+        on.until_kubectl("get node w1", |it| it.contains(" Ready "));
+        pool["kubelet"]["config"]["cpuManagerPolicy"] = "static".into();
+        pool["kubelet"]["config"]["reservedSystemCPUs"] = "0".into();
+        fs::write(&locals, format!("locals {{\n  pool = {pool}\n}}\n")).unwrap();
+        on.at.apply();
+        assert!(on.lab.ssh(2, "cat /var/lib/kubelet/cpu_manager_state").contains("static"));
+    }
+
+    #[test]
     fn keeps_protected_kernel_defaults_over_reboot() {
         let Some(on) = Stacked::with_nodes(Engine::Terraform, 3) else { return };
         let mut pool = pool();

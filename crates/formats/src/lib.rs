@@ -6,6 +6,7 @@
 
 pub mod backup;
 pub mod balancer;
+pub mod certificate;
 pub mod consumers;
 pub mod defragmentation;
 pub mod disk;

@@ -1,4 +1,5 @@
 //! Tests of user-provided CAs and of rotation plans, with CA fixtures for other tests.
+#![expect(clippy::disallowed_methods, reason = "reads fixtures")]
 
 use std::collections::BTreeMap;
 
@@ -66,6 +67,27 @@ fn reads_own_ca() {
         let found = read(certificate, key).unwrap_err();
         assert!(found.contains(why), "{found}");
     }
+}
+
+#[test]
+fn reads_chains_of_companies() {
+    let read = |name: &str| {
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/pki/company");
+        std::fs::read_to_string(format!("{directory}/{name}")).unwrap()
+    };
+    let signer = |ca: &str, root: &str| {
+        let own = CaModel {
+            certificate: (read(ca) + &read(root)).into(),
+            private_key_wo: read("ca.key").into(),
+            private_key_wo_version: 1.into(),
+        };
+        configured(1, own.into(), true).signer().map_err(|it| it.detail().to_owned())
+    };
+    for (ca, root) in [("ca.crt", "root-p521.crt"), ("ca-below-p384.crt", "root-p384.crt")] {
+        assert_eq!(signer(ca, root).unwrap().unwrap().certificate, read(ca));
+    }
+    let error = signer("ca-below-ed448.crt", "root-ed448.crt").unwrap_err();
+    assert!(error.starts_with("The provider cannot verify"), "{error}");
 }
 
 #[test]

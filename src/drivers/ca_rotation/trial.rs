@@ -7,9 +7,7 @@ use std::time::Duration;
 use planner::pki::chain::{self, Flaw, Unusable};
 use planner::pki::rotation::{RotationError, Signer};
 use planner::pki::{Profile, Usage};
-use rcgen::{
-    CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-};
+use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose};
 use rustls::RootCertStore;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
@@ -71,7 +69,7 @@ fn sign(
     profile: &Profile,
     names: &[String],
     now: OffsetDateTime,
-) -> Result<CertificateDer<'static>, rcgen::Error> {
+) -> Result<CertificateDer<'static>, Box<dyn Error>> {
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name.push(DnType::CommonName, profile.common_name());
     (params.not_before, params.not_after) =
@@ -84,8 +82,10 @@ fn sign(
         Usage::Client | Usage::Other => ExtendedKeyUsagePurpose::ClientAuth,
     };
     params.extended_key_usages = profile.usages().iter().map(purpose).collect();
-    let issuer = Issuer::from_ca_cert_pem(&signer.certificate, KeyPair::from_pem(&signer.key)?)?;
-    Ok(params.signed_by(&KeyPair::generate()?, &issuer)?.into())
+    let ca = CertificateDer::from_pem_slice(signer.certificate.as_bytes())?;
+    let ca_key = KeyPair::from_pem(&signer.key)?;
+    let leaf = formats::certificate::sign(&params, &KeyPair::generate()?, &ca, &ca_key)?;
+    Ok(CertificateDer::from_pem_slice(leaf.as_bytes())?)
 }
 
 #[cfg(test)]
@@ -93,6 +93,19 @@ mod tests {
     use rcgen::{BasicConstraints, CertifiedIssuer};
 
     use super::*;
+
+    #[test]
+    fn signs_with_ca_whose_subject_repeats_fields() {
+        let signer = Signer {
+            key: include_str!("../../../tests/fixtures/pki/company/ca.key").to_owned(),
+            certificate: include_str!("../../../tests/fixtures/pki/company/ca.crt").to_owned(),
+            chain: include_str!("../../../tests/fixtures/pki/company/root-p521.crt").to_owned(),
+        };
+        let usages = [Usage::Server, Usage::Client];
+        let profile = Profile::new(("x", None), ["10.0.0.1"], usages, time::Duration::DAY).unwrap();
+        let verified = verify(&signer, &[profile], rcgen::date_time_ymd(2030, 1, 1));
+        assert_eq!(verified.map_err(|it| it.to_string()), Ok(()));
+    }
 
     #[test]
     fn verifies_signature_and_validity_of_chain() {

@@ -38,6 +38,7 @@ pub(super) fn is_own(name: &str) -> bool {
         "admission.yaml",
         "audit-policy.yaml",
         "encryption.yaml",
+        planner::control_plane::SCHEDULER_FILE,
         PROXY_SETTINGS,
     ];
     directories.contains(&name)

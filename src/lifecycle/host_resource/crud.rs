@@ -67,6 +67,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
         }
 
         let mut found = R::plan(client, change);
+        found.extend(super::record_size::check(&change.planned));
         if let Some(doubtful) = relocated {
             doubtful.approve::<R>(&mut change.private);
         }

@@ -6,6 +6,7 @@ mod diagnostics;
 pub(crate) mod forecast;
 pub(crate) mod instances;
 mod private;
+mod record_size;
 pub(crate) mod records;
 mod refresh;
 pub(crate) mod relocation;

@@ -32,6 +32,8 @@ pub(super) struct Edit<R: HostResource> {
     previous: R::Model,
     /// The settings that differ.
     settings: Vec<Path>,
+    /// The other attributes that the edit changes. An undo leaves them as they are.
+    lasting: Vec<Path>,
     /// The previous values of the settings whose change an earlier apply has postponed on some hosts.
     postponed: Option<Map<String, Json>>,
     pub(super) trial: Trial,
@@ -45,13 +47,11 @@ impl<R: HostResource> Edit<R> {
             &with_settings::<R>(prior.clone(), postponed.as_ref()),
             &planned,
         );
-        let attributes = R::Model::attributes();
-        let [before, after] = [&previous, &planned].map(|model| Datum::Map(model.encode_object()));
-        let differences = changes(&attributes, &before, &after).into_iter();
-        let settings: Vec<_> = differences
-            .filter(|it| it.rules.is_configurable() && !it.rules.write_only)
-            .map(|it| it.path)
-            .collect();
+        let settings = differences(&previous, &planned);
+        let lasting = differences(
+            prior,
+            &R::with_previous_settings(prior, &R::with_recorded(prior, planned.clone())),
+        );
         let mode = if !settings.is_empty() {
             Mode::Reversible
         } else if postponed.is_some() || is_edited(Some(prior), &R::with_recorded(prior, planned)) {
@@ -59,7 +59,7 @@ impl<R: HostResource> Edit<R> {
         } else {
             Mode::Repair
         };
-        Self { previous, settings, postponed, trial: Trial::new(mode) }
+        Self { previous, settings, lasting, postponed, trial: Trial::new(mode) }
     }
 
     /// Returns the value of `previous_settings` in the private state after a successful run.
@@ -139,13 +139,36 @@ impl<R: HostResource> Edit<R> {
             }
             Err(unresolved) => Some(unresolved.into_error().detail().to_owned()),
         };
-        Some(match failure {
+        let error = match failure {
             None => undone_error(R::DISPLAY_NAME, regression, &self.settings, &hosts),
             Some(failure) => {
                 failed_undo_error(R::DISPLAY_NAME, regression, &self.settings, &failure)
             }
-        })
+        };
+        Some(with_lasting_part(error, &self.lasting))
     }
+}
+
+/// Lists the stored attributes of the configuration that differ.
+fn differences<M: Model>(before: &M, after: &M) -> Vec<Path> {
+    let attributes = M::attributes();
+    let [before, after] = [before, after].map(|model| Datum::Map(model.encode_object()));
+    let found = changes(&attributes, &before, &after).into_iter();
+    found
+        .filter(|it| it.rules.is_configurable() && !it.rules.write_only)
+        .map(|it| it.path)
+        .collect()
+}
+
+/// Adds the part of an edit that an undo does not cover to its error.
+pub(crate) fn with_lasting_part(error: Diagnostic, lasting: &[Path]) -> Diagnostic {
+    if lasting.is_empty() {
+        return error;
+    }
+    error.hint(&format!(
+        "Keep the change of {}: it was not undone, and the hosts may have begun it.",
+        quoted(lasting)
+    ))
 }
 
 /// Returns the state with these values of some of its attributes. Values that this version does not accept leave the state as it is.
@@ -163,9 +186,13 @@ fn with_settings<R: HostResource>(
     state
 }
 
+fn quoted(attributes: &[Path]) -> String {
+    let names: Vec<_> = attributes.iter().map(|path| format!("`{path}`")).collect();
+    List(&names).to_string()
+}
+
 fn changed(settings: &[Path]) -> String {
-    let names: Vec<_> = settings.iter().map(|path| format!("`{path}`")).collect();
-    format!("The edit changes {}.", List(&names))
+    format!("The edit changes {}.", quoted(settings))
 }
 
 fn observation(regression: &Regression) -> String {
@@ -179,7 +206,7 @@ pub(crate) fn undone_error(
     hosts: &[String],
 ) -> Diagnostic {
     let error = Diagnostic::error(format!("The change of the {resource} was undone"), observation(regression)).hint(&format!(
-        "{} The previous settings are back on {}, where the checks pass again, and the state keeps them. Correct or revert the edit, and apply again.",
+        "{} The previous settings are back on {}, where the checks pass again, and the state keeps them. Correct or revert that change, and apply again.",
         changed(settings), List(hosts)
     ));
     match settings {
@@ -196,7 +223,7 @@ pub(crate) fn failed_undo_error(
 ) -> Diagnostic {
     Diagnostic::error(format!("The change of the {resource} failed, and so did its undo"), observation(regression))
         .hint(&format!("{} The return to the previous settings ended with: {}.", changed(settings), failure.trim_end_matches('.')))
-        .hint("The state keeps the previous settings. Look at `terraform-provider-ha status`, revert the edit, and apply again.")
+        .hint("The state keeps the previous settings. Look at `terraform-provider-ha status`, revert that change, and apply again.")
 }
 
 pub(crate) fn lasting_error(resource: &str, regression: &Regression) -> Diagnostic {

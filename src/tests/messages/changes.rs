@@ -56,7 +56,10 @@ pub(super) fn all() -> Vec<String> {
         control_plane::model::load_balancer::interruption(&[old]),
         dns_record::previous::foreign_warning(&"example.test/old/A".parse().unwrap()),
         dns_record::dead_addresses("api.example.test", &[new.ip()], 6443),
-        undo::undone_error("etcd cluster", &regression, &settings, &["b".into()]),
+        undo::with_lasting_part(
+            undo::undone_error("etcd cluster", &regression, &settings, &["b".into()]),
+            &[tfplugin::path::Path::root("version")],
+        ),
         undo::failed_undo_error(
             "etcd cluster",
             &regression,

@@ -187,6 +187,8 @@ pub(super) async fn of_control_planes() -> Vec<String> {
         })
     };
     let manager = |flags: &[&str]| json!({"controller_manager": {"extra_args": flags}});
+    let [_, kubeconfig, _, nonstandard, flag] =
+        control_plane::tests::settings::refused_schedulers().map(|it| it.0);
     let rows = [
         (None, json!({"endpoint": "api.example.test"})),
         (None, json!({"nodes": {"a:b": host}})),
@@ -196,6 +198,12 @@ pub(super) async fn of_control_planes() -> Vec<String> {
         (None, json!({"audit": {"policy": "apiVersion: audit.k8s.io/v1beta1\nkind: Policy\n"}})),
         (None, rule("\u{a0}users: [system:kube-proxy]")),
         (None, json!({"pod_cidrs": ["fd01::/56"]})),
+        (None, json!({"api_server": {"extra_args": ["--anonymous-auth=false"]}})),
+        (None, json!({"recovery_recipients": ["ssh-ed25519 AAAA"]})),
+        (None, control_plane::tests::settings::too_large()),
+        (None, kubeconfig),
+        (None, nonstandard),
+        (None, flag),
         (None, manager(&["--node-cidr-mask-size=24", "--node-cidr-mask-size-ipv4=24"])),
         (None, manager(&["--node-cidr-mask-size-ipv6=64"])),
         (None, manager(&["--node-cidr-mask-size=15"])),

@@ -5,6 +5,7 @@
 mod account_issuers;
 mod ca_rotation;
 mod company;
+mod company_ca;
 mod credentials;
 mod edits;
 mod foreign_snapshot;

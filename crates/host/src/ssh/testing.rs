@@ -40,7 +40,7 @@ pub fn of_config() -> Vec<ConfigError> {
         ErrorKind::Encoding(location()),
         ErrorKind::Value { location: location(), keyword: Keyword::Port },
         ErrorKind::Token { location: location(), token: s("%C") },
-        ErrorKind::Match { location: location(), criterion: s("exec") },
+        ErrorKind::Match { location: location(), criterion: s("exec"), keyword: Keyword::Port },
         ErrorKind::ProxyCommand(location()),
         ErrorKind::Include(location()),
         ErrorKind::Jumps(location()),

@@ -78,11 +78,13 @@ pub use self::desired::documents::audit_policy::{
 };
 pub use self::desired::documents::field_types::DocumentError;
 pub use self::desired::documents::unknown_fields::UnknownField;
+pub(crate) use self::desired::documents::unknown_fields::{Case, find_unlisted};
 pub use self::desired::documents::{
     check_kubeconfig, check_plugin_configuration, unknown_in_kubeconfig, unknown_in_plugin,
 };
 pub use self::desired::emulation::{acting_minor, parse_minor};
 pub use self::desired::extra_args::{ArgumentError, Arguments, Component, Environment};
+pub(crate) use self::desired::known_options::kubelet_fields;
 pub use self::desired::known_options::{
     LockedGate, OptionKind, UnknownOption, check_gate_value, check_option,
 };
@@ -105,6 +107,7 @@ pub use self::files::dry_run::{LOADED, Scratch, Verdict, dry_run_flags, verdict}
 pub use self::files::etcd_proxy::{ProxyState, Route, proxy_service};
 pub use self::files::keyring::{AccountKey, Keyring, Kms, NamedKey};
 pub use self::files::layout::{API_SERVER_LEAVES, Layout, PROXY_SETTINGS};
+pub use self::files::scheduler::{SCHEDULER_FILE, SchedulerConfig, SchedulerError};
 pub use self::files::secret_file::{SecretFile, has_version, is_secret_file};
 pub use self::files::start_settings::StartSettings;
 pub use self::files::units::{GENERATION, service};

@@ -72,6 +72,7 @@ mod steps;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use self::desired::extra_args::OWNED as RESERVED_FLAGS;
 pub use self::desired::extra_args::{ArgumentError, Arguments, Environment};
 pub use self::desired::timing::{Timing, TimingError};
 pub use self::desired::version::{Version, VersionError};

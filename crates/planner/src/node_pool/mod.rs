@@ -19,9 +19,9 @@ pub use self::desired::addon_versions::{AddonVersions, WantedAddons, Workload};
 pub use self::desired::quantities::{InvalidQuantity, QuantityError, check_quantities};
 pub use self::desired::{runtime_support, software};
 pub use self::files::{
-    ClusterSettings, HostSettings, Proxy, RESERVED_FIELDS, RESERVED_FLAGS, Runtime, Settings,
-    StartSettings, api_proxy, drop_ins, firewall, paths, registries, release_of_client,
-    top_level_keys, with_shims_killed_on_stop,
+    ClusterSettings, DEFAULT_FLAGS, HostSettings, Proxy, RESERVED_FIELDS, RESERVED_FLAGS, Runtime,
+    Settings, StartSettings, api_proxy, drop_ins, firewall, paths, registries, release_of_client,
+    top_level_keys, unknown_to_containerd, unknown_to_kubelet, with_shims_killed_on_stop,
 };
 pub use self::objects::addons::addons;
 pub use self::objects::node;

@@ -4,22 +4,30 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use aws_lc_rs::signature::{self, EcdsaVerificationAlgorithm, UnparsedPublicKey};
+use pem::Pem;
 use time::OffsetDateTime;
 use x509_parser::certificate::X509Certificate;
+use x509_parser::error::X509Error;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::parse_x509_certificate;
-use x509_parser::pem::Pem;
 use x509_parser::x509::AttributeTypeAndValue;
 
 use sha256::Sha256;
 
+use super::blocks::{blocks, encode};
+
 /// SHA-256 digest of a DER-encoded certificate or SubjectPublicKeyInfo.
 pub type Digest = [u8; 32];
 
-/// Length of a base64 line in PEM (RFC 7468).
-const PEM_LINE_LENGTH: usize = 64;
+/// The signatures that Go and OpenSSL verify, and that `x509_parser` does not.
+const FURTHER_ECDSA: [&EcdsaVerificationAlgorithm; 5] = [
+    &signature::ECDSA_P256_SHA512_ASN1,
+    &signature::ECDSA_P384_SHA512_ASN1,
+    &signature::ECDSA_P521_SHA256_ASN1,
+    &signature::ECDSA_P521_SHA384_ASN1,
+    &signature::ECDSA_P521_SHA512_ASN1,
+];
 
 /// The fields of an X.509 certificate that the planner needs. Two values are equal only if they are the same certificate.
 #[derive(Clone, PartialEq, Eq)]
@@ -66,6 +74,14 @@ pub enum Usage {
     Other,
 }
 
+/// The result of verifying a certificate with the key of a CA.
+#[derive(PartialEq, Eq)]
+enum Signature {
+    Valid,
+    Invalid,
+    UnknownAlgorithm,
+}
+
 /// An error from parsing PEM certificates. Messages never quote the input, because it could be a private key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
@@ -98,11 +114,11 @@ impl Certificate {
     /// # Errors
     /// The bundle contains no certificate, or a block that is not a certificate.
     pub fn parse_all(pem: &[u8]) -> Result<Vec<Self>, CertificateError> {
-        let blocks = Pem::iter_from_buffer(pem).zip(1..);
+        let blocks = blocks(&String::from_utf8_lossy(pem)).into_iter().zip(1..);
         let all: Result<Vec<_>, _> = blocks
             .map(|(block, number)| {
-                let block = block.ok().filter(|it| it.label == "CERTIFICATE");
-                let read = block.and_then(|it| Self::from_der(it.contents));
+                let block = block.filter(|it| it.tag() == "CERTIFICATE");
+                let read = block.and_then(|it| Self::from_der(it.into_contents()));
                 read.ok_or(CertificateError::Block(number))
             })
             .collect();
@@ -184,23 +200,40 @@ impl Certificate {
 
     /// Returns true if `ca` has signed this certificate. Checks the issuer name, the key identifier and the signature.
     pub fn is_signed_by(&self, ca: &Self) -> bool {
+        self.signature_of(ca) == Signature::Valid
+    }
+
+    /// Returns true if this certificate names `ca` as its issuer, but has a kind of signature that the provider cannot verify.
+    pub fn has_unknown_signature_of(&self, ca: &Self) -> bool {
+        self.signature_of(ca) == Signature::UnknownAlgorithm
+    }
+
+    fn signature_of(&self, ca: &Self) -> Signature {
         let parsed = (parse_x509_certificate(&self.der), parse_x509_certificate(&ca.der));
-        let (Ok((_, own)), Ok((_, above))) = parsed else { return false };
+        let (Ok((_, own)), Ok((_, above))) = parsed else { return Signature::Invalid };
         let has_other_id = matches!(
             (&self.authority_key_id, &ca.subject_key_id),
             (Some(named), Some(id)) if named != id
         );
-        ca.is_ca
-            && !has_other_id
-            && own.issuer().as_raw() == above.subject().as_raw()
-            && own.verify_signature(Some(above.public_key())).is_ok()
+        if !ca.is_ca || has_other_id || own.issuer().as_raw() != above.subject().as_raw() {
+            return Signature::Invalid;
+        }
+        let verifies = |algorithm: &'static EcdsaVerificationAlgorithm| {
+            let key =
+                UnparsedPublicKey::new(algorithm, &above.public_key().subject_public_key.data);
+            key.verify(own.tbs_certificate.as_ref(), &own.signature_value.data).is_ok()
+        };
+        match own.verify_signature(Some(above.public_key())) {
+            Ok(()) => Signature::Valid,
+            Err(_) if FURTHER_ECDSA.into_iter().any(verifies) => Signature::Valid,
+            Err(X509Error::SignatureUnsupportedAlgorithm) => Signature::UnknownAlgorithm,
+            Err(_) => Signature::Invalid,
+        }
     }
 
     /// Returns the reason why this certificate cannot serve as a cluster's CA, or `None` if it can.
     pub fn cannot_sign(&self) -> Option<&'static str> {
         let (_, x509) = parse_x509_certificate(&self.der).ok()?;
-        let kinds: Vec<_> =
-            x509.subject().iter_attributes().map(|it| it.attr_type().as_bytes()).collect();
         if !self.is_ca
             || x509.key_usage().ok().flatten().is_some_and(|it| !it.value.key_cert_sign())
         {
@@ -210,22 +243,13 @@ impl Certificate {
         {
             Some("its extended key usage lacks `serverAuth` or `clientAuth`")
         } else {
-            // When rcgen copies the subject into an issuer name, it keeps only one attribute of each type.
-            (kinds.iter().collect::<BTreeSet<_>>().len() < kinds.len())
-                .then_some("its subject repeats a field, such as `DC` or `OU`")
+            None
         }
     }
 
     /// Encodes the certificate as a single PEM block.
     pub fn pem(&self) -> String {
-        let text = STANDARD.encode(&self.der);
-        let mut pem = "-----BEGIN CERTIFICATE-----\n".to_owned();
-        let (mut line, mut rest) = text.split_at(PEM_LINE_LENGTH.min(text.len()));
-        while !line.is_empty() {
-            pem.extend([line, "\n"]);
-            (line, rest) = rest.split_at(PEM_LINE_LENGTH.min(rest.len()));
-        }
-        pem + "-----END CERTIFICATE-----\n"
+        encode(&Pem::new("CERTIFICATE", self.der.clone()))
     }
 }
 

@@ -4,6 +4,7 @@
 //! reissued. [`next`] plans for all hosts of a cluster at once. It never sees a private key: keys are identified by the digest of their
 //! public key. It knows no paths or services either, so the resource must reload the services that use a certificate.
 
+mod blocks;
 mod certificate;
 pub mod chain;
 mod next;
@@ -15,6 +16,7 @@ pub mod rotation;
 mod tests;
 pub mod transition;
 
+pub use self::blocks::standard_pem;
 pub use self::certificate::{Certificate, CertificateError, Digest, Usage};
 pub use self::next::{drift, next};
 pub use self::plan::{

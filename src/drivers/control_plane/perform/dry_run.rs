@@ -104,7 +104,8 @@ async fn attempt(
         }
         // A file may refer to a credentials file. Point those references at the temporary copies too.
         let mut content = String::from_utf8_lossy(&file.content).into_owned();
-        for other in wanted.files.iter().filter(|it| is_secret_file(&it.path)) {
+        let is_credentials = |path: &str| is_secret_file(path) || path.ends_with("/scheduler.conf");
+        for other in wanted.files.iter().filter(|it| is_credentials(&it.path)) {
             content = content.replace(&reported(&other.path), &reported(&copy_of(&other.path)));
         }
         let (content, mode) = (content.into_bytes(), 0o600);

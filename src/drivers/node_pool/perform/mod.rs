@@ -315,6 +315,11 @@ async fn start(
     if host.read(paths::CA, 0).await?.content != cluster.ca.as_bytes() {
         host.remove(&format!("{}/pki", paths::STATE), true).await?;
     }
+    if seen.launches.running().is_some_and(|it| config.settings.outdates_checkpoints(it)) {
+        for path in paths::CHECKPOINTS {
+            host.remove(path, false).await?;
+        }
+    }
     host.remove(paths::KUBECONFIG, false).await?;
     write_files(host, seen).await?;
     seen.api_proxy.apply(host, true).await?;

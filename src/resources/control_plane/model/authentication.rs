@@ -1,7 +1,6 @@
 //! The `authentication` attribute: the JWT part of Kubernetes' `AuthenticationConfiguration`, with its names in snake case.
 
 use planner::control_plane::{ADMINISTRATORS, ClaimRule, Issuer, Jwt, Mapping, Rule};
-use planner::pki::Certificate;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
 use tfplugin::path::Path;
@@ -53,7 +52,7 @@ model! {
         /// Accepted audiences (client IDs). A token must name at least one of them.
         audiences: Value<Vec<String>> = required().check(non_empty_texts()),
         /// CA certificates that verify the issuer's TLS certificate, in PEM. Default: the CAs that the nodes trust.
-        certificate_authority: Value<String> = optional().check(text("certificates in PEM and nothing else", |it| Certificate::parse_all(pem::readable(it).as_bytes()).is_ok())).check(document_size()),
+        certificate_authority: Value<String> = optional().check(crate::validation::checks::ca_bundle()).check(document_size()),
     }
 }
 

@@ -76,8 +76,12 @@ pub(crate) fn converted(
                 why,
             )
         };
-        let file =
-            |extension| bundle.files.get(&format!("{name}.{extension}")).map(|it| pem::clean(it));
+        let file = |extension| {
+            bundle
+                .files
+                .get(&format!("{name}.{extension}"))
+                .map(|it| planner::pki::standard_pem(it))
+        };
         let key = file("key").and_then(|it| pem::signing_key(&it)).ok_or_else(|| {
             unusable(
                 "is not an ECDSA P-256 or P-384 key, or an RSA key with 2048, 3072 or 4096 bits",

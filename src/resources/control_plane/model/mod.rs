@@ -116,6 +116,9 @@ model! {
         controller_manager: Value<ComponentModel> = optional().default(Datum::Map(BTreeMap::new())).restarts("controller manager"),
         /// Additional arguments and environment variables for the schedulers.
         scheduler: Value<ComponentModel> = optional().default(Datum::Map(BTreeMap::new())).restarts("scheduler"),
+        /// A `KubeSchedulerConfiguration` in YAML, for profiles, plugins and extenders. The provider sets `clientConnection.kubeconfig` and
+        /// the name of the leader's Lease. The scheduler checks the document before anything restarts.
+        scheduler_config: Value<String> = optional().restarts("scheduler"),
         /// Feature gates of all components, by name.
         feature_gates: Value<BTreeMap<String, bool>> = optional().default(Datum::Map(BTreeMap::new())).restarts(EVERYTHING),
         /// Admission plugins to enable in addition to the default ones.

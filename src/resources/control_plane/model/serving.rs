@@ -1,7 +1,7 @@
 //! Certificates of a public or company CA for the API.
 
 use planner::control_plane::{Domain, Endpoint, SecretFile, ServingCertificate};
-use planner::pki::{Certificate, Usage};
+use planner::pki::{Certificate, Usage, standard_pem};
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::model;
 use tfplugin::path::Path;
@@ -10,7 +10,7 @@ use tfplugin::value::Value;
 use super::ControlPlaneModel;
 use crate::reports::explain::refused;
 use crate::validation::checks::document_size;
-use crate::validation::pem::{check_key, clean};
+use crate::validation::pem::check_key;
 
 model! {
     /// A serving certificate from an external CA.
@@ -72,7 +72,7 @@ fn covers(pattern: &str, name: &str) -> bool {
 /// Validates one serving certificate. `own` are the names for which clients expect a certificate from the cluster's CA.
 fn parse(model: &ServingCertificateModel, own: &[&str]) -> Result<ServingCertificate, Error> {
     let wrong = |why: &str| ("certificate", why.to_owned());
-    let chain = Certificate::parse_all(clean(&model.certificate.or_default()).as_bytes());
+    let chain = Certificate::parse_all(model.certificate.or_default().as_bytes());
     let chain = chain.map_err(|it| wrong(&format!("`certificate` must be PEM, but {it}.")))?;
     let leaf = &chain[0];
     if chain.iter().any(|it| it != leaf && it.is_signed_by(leaf))
@@ -110,7 +110,7 @@ fn parse(model: &ServingCertificateModel, own: &[&str]) -> Result<ServingCertifi
             return Err(("names", why));
         }
     }
-    let content = model.private_key_wo.known().map(|it| clean(it));
+    let content = model.private_key_wo.known().map(|it| standard_pem(it));
     if let Some(key) = &content {
         check_key(key, leaf).map_err(|it| ("private_key_wo", it.to_owned()))?;
     }

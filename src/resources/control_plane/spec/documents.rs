@@ -2,7 +2,7 @@
 //! kubeconfigs. A stored state is not checked, so that it can always be refreshed and destroyed.
 
 use planner::control_plane::{
-    UnknownField, check_audit_policy, check_kubeconfig, check_plugin_configuration,
+    Arguments, SchedulerConfig, check_audit_policy, check_kubeconfig, check_plugin_configuration,
     unknown_in_audit_policy, unknown_in_kubeconfig, unknown_in_plugin,
 };
 use planner::yaml;
@@ -11,9 +11,23 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use crate::resources::control_plane::model::ControlPlaneModel;
+use crate::validation::unknown_fields::unknown_fields_warning;
 
-/// The number of unknown fields that a warning lists.
-const SHOWN: usize = 10;
+/// Reads `scheduler_config` for a scheduler with these arguments, and adds its error to `errors`.
+pub(super) fn scheduler_config(
+    model: &ControlPlaneModel,
+    arguments: &Arguments,
+    errors: &mut Diagnostics,
+) -> Option<SchedulerConfig> {
+    match SchedulerConfig::new(model.scheduler_config.known()?, arguments) {
+        Ok(config) => Some(config),
+        Err(error) => {
+            let error = Diagnostic::error("The scheduler's configuration is not valid", &error);
+            errors.push(error.at(Path::root("scheduler_config")));
+            None
+        }
+    }
+}
 
 /// Reports each known document with which an API server would not start.
 pub(crate) fn check(model: &ControlPlaneModel) -> Diagnostics {
@@ -43,16 +57,8 @@ pub(crate) fn unknown_fields(model: &ControlPlaneModel) -> Diagnostics {
         .map(|it| (Path::root("audit").attribute("policy"), unknown_in_audit_policy(it)));
     let kubeconfigs = kubeconfigs(model).map(|(at, text)| (at, unknown_in_kubeconfig(text)));
     let plugins = plugins(model).map(|(at, plugin, text)| (at, unknown_in_plugin(plugin, text)));
-    let all = policy.into_iter().chain(kubeconfigs).chain(plugins).filter(|it| !it.1.is_empty());
-    all.map(|(at, fields)| unknown_fields_warning(at, &fields)).collect()
-}
-
-fn unknown_fields_warning(at: Path, fields: &[UnknownField]) -> Diagnostic {
-    let mut lines: Vec<_> = fields.iter().take(SHOWN).map(ToString::to_string).collect();
-    lines.extend((SHOWN < fields.len()).then(|| format!("and {} more", fields.len() - SHOWN)));
-    Diagnostic::warning(format!("`{at}` has unknown fields"), lines.join("\n"))
-        .hint("Such a field has no effect, so a rule may match more than you intend. Correct its name and indentation, or remove it.")
-        .at(at)
+    let all = policy.into_iter().chain(kubeconfigs).chain(plugins);
+    all.filter_map(|(at, fields)| unknown_fields_warning(at, &fields)).collect()
 }
 
 /// Returns the path and the text of each known kubeconfig.

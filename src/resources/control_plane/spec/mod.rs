@@ -121,7 +121,8 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
     let api_server = extras(Component::ApiServer, &model.api_server, &mut errors)?;
     let controller_manager =
         extras(Component::ControllerManager, &model.controller_manager, &mut errors)?;
-    let scheduler = extras(Component::Scheduler, &model.scheduler, &mut errors)?;
+    let mut scheduler = extras(Component::Scheduler, &model.scheduler, &mut errors)?;
+    scheduler.config = documents::scheduler_config(model, &scheduler.arguments, &mut errors);
     if errors.has_errors() {
         return Some(Err(errors));
     }
@@ -274,7 +275,7 @@ fn extras(
     let at = |it: &str| Path::root(component.attribute()).attribute(it);
     let check = |it| Environment::new(it).err().unwrap_or_default();
     let secrets = secrets(&write_only, at, check, errors);
-    Some(Extras { arguments, environment, secrets })
+    Some(Extras { arguments, environment, secrets, config: None })
 }
 
 fn audit(model: &AuditModel) -> Option<Audit> {

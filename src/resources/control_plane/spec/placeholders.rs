@@ -95,6 +95,7 @@ pub(crate) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel
         it.emulated_version = Value::Null;
     }
     placeholders.omit(&mut it.emulated_version);
+    placeholders.omit(&mut it.scheduler_config);
     placeholders.text(&mut it.version, "1.34.0");
     placeholders.text(&mut it.endpoint, "api.invalid:6443");
     for component in [&mut it.api_server, &mut it.controller_manager, &mut it.scheduler] {

@@ -5,7 +5,6 @@ use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
 
 use crate::resources::control_plane::model::ControlPlaneModel;
-use crate::validation::pem::clean;
 
 /// Refuses a new `ca` that etcd trusts, and warns about a shared CA that is already in use. `is_lost` is true if no node has the keys.
 ///
@@ -17,7 +16,7 @@ pub(crate) fn check(
     is_lost: bool,
 ) -> Option<Diagnostic> {
     let etcd = planned.etcd.known()?.ca_certificate.known()?;
-    let wanted = clean(&planned.ca.or_default().certificate.or_default());
+    let wanted = planned.ca.or_default().certificate.or_default();
     let present = prior.map(|it| it.ca_certificate.or_default()).unwrap_or_default();
     let is_recovery = (prior.is_none() || is_lost) && !planned.recover_from.is_null();
     let is_shared = shares_ca(etcd, &wanted);

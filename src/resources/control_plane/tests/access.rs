@@ -22,7 +22,7 @@ async fn refuses_unsafe_logins() {
         issuer(json!({"audiences": audiences}), "audiences", "one or more non-empty strings").await;
     }
     let ca = "certificate_authority";
-    issuer(json!({ca: PEM}), ca, "certificates in PEM").await;
+    issuer(json!({ca: PEM}), ca, "a whole `CERTIFICATE`").await;
     let reserved = "which Kubernetes reserves";
     for of in ["username", "groups"] {
         let mapping = async |it: Json, path: &str| {

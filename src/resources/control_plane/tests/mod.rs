@@ -10,6 +10,7 @@ mod refusals;
 mod removal;
 mod rotations;
 mod service_route;
+pub(crate) mod settings;
 pub(crate) mod shared_ca;
 
 use planner::control_plane::ClusterWork;
@@ -202,6 +203,39 @@ fn keep_direct_route(model: &mut ControlPlaneModel) {
 /// Returns the planned model of the configuration with these overrides.
 pub(super) fn planned_model(edit: &Json) -> ControlPlaneModel {
     plans::applied(&control_plane(edit), keep_direct_route).0
+}
+
+/// Returns the flags and the files of a component on the node `a`, or `None` if the configuration is refused.
+fn launch(
+    component: planner::control_plane::Component,
+    edit: &Json,
+) -> Option<(Vec<String>, Vec<planner::control_plane::ConfigFile>)> {
+    use planner::control_plane::{Keyring, Layout, files, flags};
+    let desired = spec::desired(&checked_model(edit)?)?.ok()?;
+    let (layout, placement) =
+        (Layout::new(&desired.name, "").ok()?, *desired.nodes.values().next()?);
+    let files = files(&desired, component, placement, &layout, &Keyring::default());
+    Some((flags(&desired, component, placement, &layout), files))
+}
+
+/// Returns the contents of the API server's files, or `None` if the configuration is refused.
+pub(crate) fn rendered(edit: &Json) -> Option<Vec<String>> {
+    let (_, files) = launch(planner::control_plane::Component::ApiServer, edit)?;
+    Some(files.into_iter().map(|it| it.content).collect())
+}
+
+/// Returns the user's CA, or `None` if there is none or it is refused.
+pub(crate) fn signer(edit: &Json) -> Option<planner::pki::rotation::Signer> {
+    checked_model(edit)?.cas().specs(None).ok()?.remove(planner::pki::rotation::MAIN)?.own
+}
+
+/// Returns the planned model with its write-only values, or `None` if the schema refuses the configuration.
+fn checked_model(edit: &Json) -> Option<ControlPlaneModel> {
+    let config = plans::checked(&control_plane(edit))?;
+    Some(<ControlPlane as crate::lifecycle::host_resource::Converges>::with_secrets(
+        &planned_model(edit),
+        &config,
+    ))
 }
 
 /// The results of a plan.

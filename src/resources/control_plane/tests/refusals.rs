@@ -276,7 +276,7 @@ async fn refuses_other_etcd_unless_restored() {
     let text = "an IP address and a port, such as https://192.0.2.1:2379";
     endpoints(json!(["http://192.0.2.1:2379"]), "etcd.endpoints[0]", text).await;
     let ca = json!({"etcd": etcd(json!({"ca_certificate": "x"}))});
-    check(ca, "etcd.ca_certificate", "PEM that begins with").await;
+    check(ca, "etcd.ca_certificate", "certificates in PEM").await;
 }
 
 #[tokio::test]

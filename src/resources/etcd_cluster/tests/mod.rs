@@ -1,6 +1,7 @@
 //! Table tests that plan `ha_etcd_cluster` from a configuration and a state, without contacting any host.
 #![allow(clippy::needless_pass_by_value, reason = "the rows of a table are values")]
 
+mod advice;
 mod fault_injection;
 mod moves;
 mod predicted;

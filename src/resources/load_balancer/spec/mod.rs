@@ -167,7 +167,7 @@ fn protocol(model: &HealthCheckModel, errors: &mut Diagnostics) -> Option<Protoc
             errors.push(error.at(at()).hint(hint));
             return Some(Protocol::Tcp);
         }
-        Some(pem) => CaBundle::new(&crate::validation::pem::readable(pem)),
+        Some(pem) => CaBundle::new(pem),
     };
     let (server_name, path) = (model.server_name.known()?, model.path.known()?);
     let (server_name, path) = (server_name.parse().ok()?, path.parse().ok()?);

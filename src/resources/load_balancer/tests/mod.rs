@@ -25,6 +25,11 @@ fn nodes_of(names: &str) -> Json {
     Json::Object(names.split_whitespace().enumerate().map(node).collect())
 }
 
+/// Describes the spec of a configuration. Returns `None` if it is refused.
+pub(crate) fn described(edit: &Json) -> Option<String> {
+    Some(format!("{:?}", super::spec::desired(&applied(edit).0)?.ok()?))
+}
+
 /// Returns the configuration of a two-node load balancer with a virtual IP, overridden by the attributes in `edit`.
 fn balancer(edit: &Json) -> Json {
     let balancer = json!({

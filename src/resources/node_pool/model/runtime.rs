@@ -102,7 +102,10 @@ impl RegistryModel {
     fn settings(&self) -> Registry {
         Registry {
             mirrors: self.mirrors.or_default(),
-            ca: self.ca_certificate.known().map(|it| with_unix_lines(it)),
+            ca: self
+                .ca_certificate
+                .known()
+                .map(|it| with_unix_lines(&crate::validation::pem::readable(it))),
             credentials: self.username.known().map(|it| Credentials {
                 username: it.clone(),
                 password: self.password_wo.known().cloned(),

@@ -3,7 +3,11 @@
 use std::collections::BTreeMap;
 
 use planner::artifacts::Digest;
-use planner::node_pool::{InvalidQuantity, RESERVED_FIELDS, RESERVED_FLAGS, check_quantities};
+use planner::control_plane::Version;
+use planner::node_pool::{
+    DEFAULT_FLAGS, InvalidQuantity, RESERVED_FIELDS, RESERVED_FLAGS, check_quantities,
+    unknown_to_containerd, unknown_to_kubelet,
+};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::{Datum, Value};
@@ -11,6 +15,7 @@ use tfplugin::value::{Datum, Value};
 use super::{kubelet_fields, typed_fields};
 use crate::reports::explain::refused;
 use crate::resources::node_pool::model::{KubeletModel, NodePoolModel, TaintModel, nodes, runtime};
+use crate::validation::unknown_fields::unknown_fields_warning;
 
 /// Maximum length of a node name. A certificate's common name has at most 64 characters, including the prefix `system:node:`.
 const MAX_NODE_NAME_LENGTH: usize = 52;
@@ -113,7 +118,25 @@ pub(crate) fn check(model: &NodePoolModel) -> Diagnostics {
     errors.extend(check_arguments(&kubelet));
     errors.extend(check_registration(model));
     errors.extend(runtime::check(&model.container_runtime.or_default()));
+    if !errors.has_errors() {
+        errors.extend(unknown_fields(model));
+    }
     errors
+}
+
+/// Warns of the fields that the kubelet or containerd would ignore.
+fn unknown_fields(model: &NodePoolModel) -> Diagnostics {
+    let version = model.version.known().and_then(|it| it.parse::<Version>().ok());
+    let minor = version.map_or(u16::MAX, |it| it.minor);
+    let of_kubelet = unknown_to_kubelet(kubelet_fields(&model.kubelet.or_default()), minor);
+    let of_runtime = unknown_to_containerd(&model.container_runtime.or_default().settings().config);
+    let warning = |(name, fields): (&str, Vec<_>)| {
+        unknown_fields_warning(Path::root(name).attribute("config"), &fields)
+    };
+    [("kubelet", of_kubelet), ("container_runtime", of_runtime)]
+        .into_iter()
+        .filter_map(warning)
+        .collect()
 }
 
 /// Checks the labels, taints and provider IDs of the pool and of its nodes.
@@ -201,6 +224,9 @@ fn check_arguments(kubelet: &KubeletModel) -> Diagnostics {
         if !is_word(&flag, "-") || argument.contains(char::is_control) {
             let why = "Write each flag as one item in the form `--name` or `--name=value`, without line breaks.";
             errors.push(refused("Invalid kubelet flag", at, why));
+        } else if DEFAULT_FLAGS.contains(&argument.as_str()) {
+            let why = format!("The pool already has `{argument}`. Remove it from `extra_args`.");
+            errors.push(refused("Conflicting kubelet flag", at, why));
         } else if let Some((_, instead)) = RESERVED_FLAGS.iter().find(|it| it.0 == flag) {
             let advice = instead.map(|it| format!(", and use {it}")).unwrap_or_default();
             let why = format!(

@@ -57,6 +57,30 @@ async fn plan(
     planned(&OnHosts(NodePool), &pool(edit), prior, PrivateState::default()).await
 }
 
+/// Returns the CA of a registry as the nodes get it, or `None` if it is refused.
+pub(crate) fn registry_ca(text: &str) -> Option<String> {
+    let model: NodePoolModel = plans::checked(&pool(&hub(&json!({ "ca_certificate": text }))))?;
+    model.container_runtime.or_default().settings().registries.remove("docker.io")?.ca
+}
+
+#[tokio::test]
+async fn warns_of_unknown_keys() {
+    let (found, _) = plan(None, &runtime(&json!({ "config": "enablecdi = true" }))).await;
+    assert!(found.iter().any(|it| it.detail().contains("write `enable_cdi`")), "{found:?}");
+}
+
+#[tokio::test]
+async fn refuses_pool_that_fits_no_record() {
+    let labels: serde_json::Map<_, _> =
+        (0..40).map(|it| (format!("l{it}"), Json::from("v".repeat(60)))).collect();
+    let node = |it: u32| {
+        let host = json!({ "address": format!("10.0.{}.{}", it / 200, 1 + it % 200) });
+        (format!("w{it}"), json!({ "host": host, "labels": labels }))
+    };
+    let edit = json!({ "nodes": (0..400).map(node).collect::<serde_json::Map<_, _>>() });
+    expect(&plan(None, &edit).await.0, &json!({}), "nodes", "is too large");
+}
+
 #[tokio::test]
 async fn accepts_valid_and_unknown_settings() {
     for edit in [
@@ -111,6 +135,7 @@ async fn refuses_invalid_node_settings() {
         (json!({ "cloud_provider": "aws" }), "cloud_provider", "external"),
         (flag("--node_ip=10.0.0.1"), "kubelet.extra_args[0]", "use the node's `address`"),
         (flag("--anonymous-auth"), "kubelet.extra_args[0]", "conflicts with a setting"),
+        (flag("--anonymous-auth=false"), "kubelet.extra_args[0]", "already has"),
         (flag("--v 2"), "kubelet.extra_args[0]", "as one item"),
         (flag("--v=2\nUser=x"), "kubelet.extra_args[0]", "line breaks"),
         (flag("--"), "kubelet.extra_args[0]", "as one item"),

@@ -2,8 +2,8 @@
 
 use agent_api::SignRequest;
 use rcgen::{
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
-    PublicKeyData as _, SubjectPublicKeyInfo,
+    ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData as _,
+    SubjectPublicKeyInfo,
 };
 use time::Duration;
 use x509_parser::certification_request::X509CertificationRequest;
@@ -69,9 +69,7 @@ pub(super) fn sign_key(
             "a certificate must be for a server, a client or both".to_owned(),
         ));
     }
-    let issuer = Issuer::from_ca_cert_der(&ca.der.as_slice().into(), &ca.key);
-    let signed = issuer.and_then(|it| params.signed_by(key, &it));
-    Ok(signed.map_err(failed("sign a certificate"))?.pem())
+    formats::certificate::sign(&params, key, &ca.der, &ca.key).map_err(failed("sign a certificate"))
 }
 
 /// Extracts the public key from a CSR in PEM. Returns `None` if the CSR is malformed, its signature is invalid, or the key is not ECDSA

@@ -75,8 +75,8 @@ pub(super) enum ErrorKind {
         "{location}: `{token}` is not supported; the provider expands only `%h`, `%p`, `%r`, `%u`, `%d`, `%n` and `%%`"
     )]
     Token { location: Location, token: String },
-    #[error("{location}: the provider cannot evaluate `Match {criterion}`")]
-    Match { location: Location, criterion: String },
+    #[error("{location}: the provider cannot evaluate `Match {criterion}`, which sets {keyword:?}")]
+    Match { location: Location, criterion: String, keyword: Keyword },
     #[error(
         "{0}: `ProxyCommand` must name a program, and may use only the tokens `%h`, `%p`, `%r`, `%n` and `%%`"
     )]
@@ -102,7 +102,7 @@ impl ConfigError {
                 "Correct the line, or set `proxy_command` in the provider block, which takes precedence over the file."
             }
             ErrorKind::Match { .. } => {
-                "Put the host's settings in a `Host` block above that line, or set them as attributes in the Terraform configuration."
+                "Set that keyword for the host in a `Host` block above that line, even to its default, such as `Port 22` or `ProxyJump none`."
             }
             ErrorKind::Jumps(_) => {
                 "Add `ProxyJump none` to the `Host` block of the jump host that is reached directly."

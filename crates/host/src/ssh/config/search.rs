@@ -112,8 +112,12 @@ impl Search<'_> {
                     }
                 }
             } else if !is_skipped && let Some(keyword) = self.wanted(name) {
-                if let Block::Unclear(location, criterion) = block {
-                    return Err(ErrorKind::Match { location, criterion });
+                if let Block::Unclear(location, criterion) = block.clone() {
+                    // Keys decide only whether a login succeeds, and never which machine is reached.
+                    if matches!(keyword, Keyword::IdentityFile | Keyword::IdentitiesOnly) {
+                        continue;
+                    }
+                    return Err(ErrorKind::Match { location, criterion, keyword });
                 }
                 let (words, is_command) = if name.eq_ignore_ascii_case("ProxyCommand") {
                     command(rest, &location)?

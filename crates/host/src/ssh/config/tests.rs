@@ -181,8 +181,11 @@ fn judges_match_blocks() {
     check("Match user x\nPort 1", "a", "root@a:22");
     check("Match exec \"test x\" host b\nPort 1", "a", "root@a:22");
     check("Match exec \"test x\"\nForwardAgent yes\nHost a\nPort 1", "a", "root@a:1");
-    let unclear = "~/.ssh/config, line 1: the provider cannot evaluate `Match exec`";
+    let unclear =
+        "~/.ssh/config, line 1: the provider cannot evaluate `Match exec`, which sets Port";
     check("Match exec \"test x\"\nPort 1", "a", unclear);
+    check("Host a\nPort 22\nMatch exec \"test x\"\nPort 1", "a", "root@a:22");
+    check("Match exec \"test x\"\nIdentityFile k\nIdentitiesOnly yes", "a", "root@a:22");
 }
 
 #[test]

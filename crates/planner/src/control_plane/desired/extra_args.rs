@@ -38,6 +38,9 @@ pub enum ArgumentError {
         /// The attribute to use instead, or the reason why there is none.
         instead: &'static str,
     },
+    /// The argument repeats a default of the provider.
+    #[error("`{0}` is the provider's default: remove it")]
+    Repeated(String),
     /// The flag configures OIDC authentication, which the provider manages.
     #[error(
         "--{flag} is managed by the provider. Replace all OIDC flags with this attribute, next to `api_server`:\n\n{block}"
@@ -69,56 +72,81 @@ const FIXED: &str = "it cannot be changed";
 /// The advice for all OIDC flags.
 const LOGIN: &str = "use authentication.jwt";
 
-/// The flags that the provider sets for all three components, each with advice.
+/// The advice for a certificate or a key.
+const ISSUED: &str = "it issues and renews that file, so remove the flag";
+/// The advice for a file of the cluster's CA.
+const OWN_CA: &str = "to bring your own CA, use `ca`";
+/// The advice for the address and the certificate of a controller manager or a scheduler.
+const METRICS: &str = "set `metrics` to \"node\", which serves on the node's address with a certificate of the cluster's CA";
+
+/// Reserved flags with the value that the provider gives them by default. Hardening guides list most of them.
+const DEFAULTS: &[&str] = &[
+    "--anonymous-auth=false",
+    "--audit-log-maxage=30",
+    "--audit-log-maxbackup=10",
+    "--audit-log-maxsize=100",
+    "--authorization-mode=Node,RBAC",
+    "--enable-admission-plugins=NodeRestriction",
+    "--leader-elect=true",
+    "--service-account-lookup=true",
+    "--tls-min-version=VersionTLS12",
+    "--use-service-account-credentials=true",
+];
+
+/// The flags that the provider sets for all three components, each with advice. The tables of the components take precedence.
 const OWNED: &[(&str, &str)] = &[
-    ("bind-address", "use the address of the node"),
-    ("cert-dir", "use `certificates`"),
-    ("client-ca-file", "use `certificates`"),
+    ("bind-address", METRICS),
+    ("cert-dir", FIXED),
+    ("client-ca-file", OWN_CA),
     ("feature-gates", "use `feature_gates`"),
     ("kubeconfig", FIXED),
-    ("requestheader-allowed-names", "use `certificates`"),
-    ("requestheader-client-ca-file", "use `certificates`"),
+    ("requestheader-allowed-names", FIXED),
+    ("requestheader-client-ca-file", ISSUED),
     ("requestheader-extra-headers-prefix", FIXED),
     ("requestheader-group-headers", FIXED),
     ("requestheader-uid-headers", FIXED),
     ("requestheader-username-headers", FIXED),
-    ("tls-cert-file", "use `certificates`"),
+    ("tls-cert-file", METRICS),
     ("tls-cipher-suites", "use `tls_cipher_suites`"),
     ("tls-min-version", "use `tls_min_version`"),
-    ("tls-private-key-file", "use `certificates`"),
+    ("tls-private-key-file", METRICS),
 ];
 
 const OWNED_BY_API_SERVER: &[(&str, &str)] = &[
-    ("admission-control-config-file", FIXED),
-    ("advertise-address", "use the address of the node"),
+    ("admission-control-config-file", "use `admission`"),
+    ("advertise-address", "use the node's `address`"),
     ("anonymous-auth", "use `anonymous_paths`"),
     ("audit-log-maxage", "use `audit.max_age`"),
     ("audit-log-maxbackup", "use `audit.max_backups`"),
     ("audit-log-maxsize", "use `audit.max_size`"),
-    ("audit-log-path", "use `audit_log`"),
+    (
+        "audit-log-path",
+        "the log is in /var/log/kubernetes-<name>, and `audit_log` switches it on or off",
+    ),
     ("audit-policy-file", "use `audit.policy`"),
     ("authentication-config", LOGIN),
     (
         "authorization-config",
-        "Node and RBAC are always enabled; use authorization.webhooks to add authorizers",
+        "Node and RBAC are always enabled; use `authorization.webhooks` to add authorizers",
     ),
     (
         "authorization-mode",
-        "Node and RBAC are always enabled; use authorization.webhooks to add authorizers",
+        "Node and RBAC are always enabled; use `authorization.webhooks` to add authorizers",
     ),
+    ("bind-address", "use the node's `address`"),
     ("disable-admission-plugins", "use `disable_admission_plugins`"),
     ("enable-admission-plugins", "use `enable_admission_plugins`"),
     ("encryption-provider-config", "use `encryption_at_rest`"),
-    ("encryption-provider-config-automatic-reload", "use `encryption_at_rest`"),
-    ("endpoint-reconciler-type", FIXED),
-    ("etcd-cafile", "use `etcd`"),
-    ("etcd-certfile", "use `etcd`"),
-    ("etcd-keyfile", "use `etcd`"),
+    ("encryption-provider-config-automatic-reload", FIXED),
+    ("endpoint-reconciler-type", "use `service_endpoints`"),
+    ("etcd-cafile", ISSUED),
+    ("etcd-certfile", ISSUED),
+    ("etcd-keyfile", ISSUED),
     ("etcd-prefix", "use `etcd_prefix`"),
     ("etcd-servers", "use `etcd`"),
     ("kubelet-certificate-authority", "use `verify_kubelet_certificates`"),
-    ("kubelet-client-certificate", "use `certificates`"),
-    ("kubelet-client-key", "use `certificates`"),
+    ("kubelet-client-certificate", ISSUED),
+    ("kubelet-client-key", ISSUED),
     ("oidc-ca-file", LOGIN),
     ("oidc-client-id", LOGIN),
     ("oidc-groups-claim", LOGIN),
@@ -128,8 +156,8 @@ const OWNED_BY_API_SERVER: &[(&str, &str)] = &[
     ("oidc-signing-algs", LOGIN),
     ("oidc-username-claim", LOGIN),
     ("oidc-username-prefix", LOGIN),
-    ("proxy-client-cert-file", "use `certificates`"),
-    ("proxy-client-key-file", "use `certificates`"),
+    ("proxy-client-cert-file", ISSUED),
+    ("proxy-client-key-file", ISSUED),
     ("secure-port", "use `port`"),
     (
         "service-account-issuer",
@@ -140,8 +168,10 @@ const OWNED_BY_API_SERVER: &[(&str, &str)] = &[
     ("service-account-signing-key-file", FIXED),
     ("service-cluster-ip-range", "use `service_cidrs`"),
     ("shutdown-delay-duration", "use `shutdown_delay`"),
-    ("shutdown-send-retry-after", "use `shutdown_delay`"),
-    ("shutdown-watch-termination-grace-period", "use `shutdown_delay`"),
+    ("shutdown-send-retry-after", FIXED),
+    ("shutdown-watch-termination-grace-period", FIXED),
+    ("tls-cert-file", "use `serving_certificates`"),
+    ("tls-private-key-file", "use `serving_certificates`"),
 ];
 
 /// Leader election is fixed, because the provider reads the leases under their upstream names.
@@ -150,18 +180,15 @@ const OWNED_BY_CONTROLLERS: &[(&str, &str)] = &[
     ("authorization-kubeconfig", FIXED),
     ("cluster-cidr", "use `pod_cidrs`"),
     ("cluster-name", "use `name`"),
-    ("cluster-signing-cert-file", "use `certificates`"),
-    ("cluster-signing-key-file", "use `certificates`"),
-    (
-        "config",
-        "use individual flags, because a configuration file would override the provider's flags",
-    ),
+    ("cluster-signing-cert-file", OWN_CA),
+    ("cluster-signing-key-file", OWN_CA),
+    ("config", "use `scheduler_config`"),
     ("leader-elect", "it is always enabled"),
     ("leader-elect-resource-lock", FIXED),
     ("leader-elect-resource-name", FIXED),
     ("leader-elect-resource-namespace", FIXED),
     ("master", FIXED),
-    ("root-ca-file", "use `certificates`"),
+    ("root-ca-file", OWN_CA),
     ("service-account-private-key-file", FIXED),
     ("service-cluster-ip-range", "use `service_cidrs`"),
     ("use-service-account-credentials", "it is always enabled"),
@@ -192,12 +219,17 @@ impl Component {
         }
     }
 
-    fn instead_of(self, flag: &str) -> Option<&'static str> {
+    /// Returns the flags that the provider sets, each with the advice for a user who wants another value.
+    pub fn reserved_flags(self) -> BTreeMap<&'static str, &'static str> {
         let own = match self {
             Self::ApiServer => OWNED_BY_API_SERVER,
             Self::ControllerManager | Self::Scheduler => OWNED_BY_CONTROLLERS,
         };
-        own.iter().chain(OWNED).find(|(it, _)| *it == flag).map(|(_, instead)| *instead)
+        OWNED.iter().chain(own).copied().collect()
+    }
+
+    fn instead_of(self, flag: &str) -> Option<&'static str> {
+        self.reserved_flags().get(flag).copied()
     }
 }
 
@@ -273,6 +305,12 @@ fn error_of(
     if UNSAFE.contains(&flag.as_str()) || flag.starts_with("insecure-") {
         return Some(ArgumentError::Unsafe(flag));
     }
+    let is_local_controller =
+        component != Component::ApiServer && argument == "--bind-address=127.0.0.1";
+    let is_default = DEFAULTS.contains(&argument) || is_local_controller;
+    if is_default && component.instead_of(&flag).is_some() {
+        return Some(ArgumentError::Repeated(argument.to_owned()));
+    }
     if let Some(instead) = component.instead_of(&flag) {
         return Some(ArgumentError::Owned { flag, instead });
     }
@@ -330,10 +368,12 @@ mod tests {
         let config = "--authentication-config is managed by the provider. Replace all OIDC flags with this attribute, next to `api_server`:\n\nauthentication = {";
         let found = Arguments::new(ApiServer, vec!["--authentication-config=/x".to_owned()]);
         assert!(found.unwrap_err()[0].1.to_string().starts_with(config));
-        let mode = "--authorization-mode is managed by the provider: Node and RBAC are always enabled; use authorization.webhooks to add authorizers";
+        let mode = "--authorization-mode is managed by the provider: Node and RBAC are always enabled; use `authorization.webhooks` to add authorizers";
         check(ApiServer, "--authorization-mode=AlwaysAllow", mode);
         let token = "--token-auth-file is not allowed: it would grant access to clients without cluster credentials";
         check(ApiServer, "--token-auth-file=/x", token);
+        let repeated = "`--anonymous-auth=false` is the provider's default: remove it";
+        check(ApiServer, "--anonymous-auth=false", repeated);
         check(ControllerManager, "--node-cidr-mask-size=25", "");
         check(ControllerManager, "--etcd-servers=x", "");
         let pods = "--cluster-cidr is managed by the provider: use `pod_cidrs`";
@@ -371,8 +411,8 @@ mod tests {
             assert!(list.is_sorted());
         }
         let own = OWNED_BY_API_SERVER.iter().chain(OWNED_BY_CONTROLLERS);
-        for (flag, _) in own {
-            assert!(OWNED.iter().all(|(it, _)| it != flag), "{flag}");
+        for (flag, advice) in own {
+            assert!(!OWNED.contains(&(*flag, *advice)), "{flag}");
             assert!(!UNSAFE.contains(flag), "{flag}");
         }
     }

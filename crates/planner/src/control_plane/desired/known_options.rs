@@ -72,6 +72,11 @@ fn names(section: &str, minor: u16) -> BTreeSet<&'static str> {
     names
 }
 
+/// Returns the paths of the fields of a KubeletConfiguration in this minor version.
+pub(crate) fn kubelet_fields(minor: u16) -> Vec<&'static str> {
+    names("kubelet fields", minor).into_iter().collect()
+}
+
 /// Returns true if a feature gate is in its alpha stage in this minor version.
 pub(crate) fn is_alpha_gate(gate: &str, minor: u16) -> bool {
     names("alpha feature gates", minor).contains(gate)

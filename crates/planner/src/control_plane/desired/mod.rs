@@ -58,6 +58,8 @@ pub struct Extras {
     pub environment: Environment,
     /// Environment variables whose values are not stored in the Terraform state.
     pub secrets: Secrets,
+    /// The configuration file. Only the scheduler can have one.
+    pub config: Option<super::SchedulerConfig>,
 }
 
 /// The user's changes to the default admission plugins.

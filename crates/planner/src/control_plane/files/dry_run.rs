@@ -2,7 +2,7 @@
 //!
 //! The API server has no validation mode, but it validates all its settings before it needs etcd. It is therefore started with an unused
 //! etcd address and stopped once it has loaded its admission plugins, after about 0.4 s. The other two components would join leader
-//! elections, so they only parse their flags and print their version.
+//! elections, so they only parse their flags and print their version. A scheduler with a configuration file sets up its plugins, and exits.
 
 use super::command_lines::flags;
 use super::layout::Layout;
@@ -47,6 +47,11 @@ pub fn dry_run_flags(
     scratch: &Scratch,
 ) -> Vec<String> {
     let mut lines = flags(desired, component, placement, at);
+    if desired.extras(component).config.is_some() {
+        lines.push("--secure-port=0".to_owned());
+        lines.push(format!("--write-config-to={}/checked.yaml", scratch.dir));
+        return lines;
+    }
     if component != Component::ApiServer {
         lines.push("--version".to_owned());
         return lines;

@@ -10,6 +10,7 @@ pub(super) mod dry_run;
 pub(super) mod etcd_proxy;
 pub(super) mod keyring;
 pub(super) mod layout;
+pub(super) mod scheduler;
 pub(super) mod secret_file;
 pub(super) mod start_settings;
 pub(super) mod units;
@@ -94,6 +95,12 @@ pub fn files(
     let mut found: Vec<_> = keys.map(key).collect();
     if component != Component::ApiServer {
         found.push(file(at.kubeconfig(component), kubeconfig(desired, component, placement, at)));
+        if let Some(config) = &desired.extras(component).config {
+            // An extender's settings may have a private key.
+            let content = config.render(&at.kubeconfig(component));
+            let path = at.config(scheduler::SCHEDULER_FILE);
+            found.push(ConfigFile { path, content, is_secret: true });
+        }
         return found;
     }
     if authentication::is_needed(desired) {

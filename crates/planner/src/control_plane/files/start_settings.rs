@@ -34,6 +34,8 @@ pub struct StartSettings {
     extra_args: Vec<String>,
     environment: BTreeMap<String, String>,
     environment_version: i64,
+    /// The digest of the scheduler's configuration.
+    config: Option<String>,
     restart_triggers: BTreeMap<String, String>,
     feature_gates: BTreeMap<String, bool>,
     needs_tls_13: bool,
@@ -162,6 +164,7 @@ impl StartSettings {
             extra_args: extras.arguments.as_slice().to_vec(),
             environment: digests(extras.environment.iter()),
             environment_version: extras.secrets.version,
+            config: extras.config.as_ref().map(|it| digest(it.settings())),
             restart_triggers: digests(restart_triggers),
             feature_gates: feature_gates.iter().map(|(name, on)| (name.to_string(), *on)).collect(),
             needs_tls_13: *tls_min_version == TlsVersion::V13,

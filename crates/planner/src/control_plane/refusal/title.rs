@@ -76,7 +76,7 @@ impl Refusal {
 fn argument_title(error: &ArgumentError) -> &'static str {
     match error {
         ArgumentError::Malformed(_) => "Malformed argument",
-        ArgumentError::Owned { .. } | ArgumentError::Login { .. } => {
+        ArgumentError::Owned { .. } | ArgumentError::Repeated(_) | ArgumentError::Login { .. } => {
             "Flag is managed by the provider"
         }
         ArgumentError::Unsafe(_) => "Insecure flag",

@@ -44,6 +44,9 @@ const SETTINGS: &[(&str, CopySetting)] = &[
     ("`controller_manager` changed", |to, from| {
         to.controller_manager.clone_from(&from.controller_manager);
     }),
+    ("`scheduler_config` changed", |to, from| {
+        to.scheduler.config.clone_from(&from.scheduler.config);
+    }),
     ("`scheduler` changed", |to, from| to.scheduler.clone_from(&from.scheduler)),
     ("`feature_gates` changed", |to, from| to.feature_gates.clone_from(&from.feature_gates)),
     ("`enable_admission_plugins` changed", |to, from| {

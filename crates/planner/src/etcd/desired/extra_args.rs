@@ -67,8 +67,11 @@ pub enum ArgumentError {
     MalformedVariable(String),
 }
 
+/// The advice for a certificate or a key.
+const ISSUED: &str = "it issues and renews that file, so remove the flag";
+
 /// The flags that the provider manages, each with the advice for a user who sets it.
-const OWNED: &[(&str, &str)] = &[
+pub const OWNED: &[(&str, &str)] = &[
     ("name", "use the member's key in `members`"),
     ("data-dir", "use `data_dir`"),
     ("wal-dir", "use `wal_dir`"),
@@ -81,27 +84,30 @@ const OWNED: &[(&str, &str)] = &[
     ("listen-peer-urls", "use `peer_port` and the member's `address`"),
     ("listen-client-urls", "use `client_port` and the member's `address`"),
     ("listen-client-http-urls", "use `client_port` and the member's `address`"),
-    ("listen-metrics-urls", "use `metrics_port`"),
+    (
+        "listen-metrics-urls",
+        "set `metrics` to \"node\" to serve them on the member's address, at `metrics_port`",
+    ),
     ("initial-advertise-peer-urls", "use `peer_port` and the member's `address`"),
     ("advertise-client-urls", "use `client_port` and the member's `address`"),
-    ("initial-cluster", "use `members`"),
-    ("initial-cluster-state", "use `members`"),
-    ("initial-cluster-token", "use `name`"),
+    ("initial-cluster", "it follows from the cluster, so remove it"),
+    ("initial-cluster-state", "it follows from the cluster, so remove it"),
+    ("initial-cluster-token", "it follows from the cluster, so remove it"),
     ("strict-reconfig-check", "it is always enabled, so remove it"),
     ("experimental-initial-corrupt-check", "it is always enabled, so remove it"),
     ("experimental-compact-hash-check-enabled", "it is always enabled, so remove it"),
-    ("cert-file", "use `certificates`"),
-    ("key-file", "use `certificates`"),
-    ("client-cert-file", "use `certificates`"),
-    ("client-key-file", "use `certificates`"),
+    ("cert-file", ISSUED),
+    ("key-file", ISSUED),
+    ("client-cert-file", ISSUED),
+    ("client-key-file", ISSUED),
     ("client-cert-auth", "it is always enabled, so remove it"),
-    ("trusted-ca-file", "use `certificates`"),
-    ("peer-cert-file", "use `certificates`"),
-    ("peer-key-file", "use `certificates`"),
-    ("peer-client-cert-file", "use `certificates`"),
-    ("peer-client-key-file", "use `certificates`"),
+    ("trusted-ca-file", "to bring your own CA, use `ca`"),
+    ("peer-cert-file", ISSUED),
+    ("peer-key-file", ISSUED),
+    ("peer-client-cert-file", ISSUED),
+    ("peer-client-key-file", ISSUED),
     ("peer-client-cert-auth", "it is always enabled, so remove it"),
-    ("peer-trusted-ca-file", "use `certificates`"),
+    ("peer-trusted-ca-file", "to bring your own CA, use `ca`"),
     ("peer-cert-allowed-cn", "remove it, because clients must not be able to join as members"),
     (
         "peer-cert-allowed-hostname",
@@ -292,6 +298,10 @@ fn error_of<'a>(argument: &'a str, seen: &mut BTreeSet<&'a str>) -> Option<Argum
     if let Some((_, instead)) = OWNED.iter().find(|(it, _)| *it == flag) {
         return Some(ArgumentError::Owned { flag: flag.to_owned(), instead });
     }
+    if UNSAFE.contains(&flag) && argument.ends_with("=false") {
+        let instead = "it is always disabled, so remove it";
+        return Some(ArgumentError::Owned { flag: flag.to_owned(), instead });
+    }
     if UNSAFE.contains(&flag) || flag.starts_with("unsafe") {
         return Some(ArgumentError::Unsafe(flag.to_owned()));
     }
@@ -344,6 +354,8 @@ mod tests {
         check("--snapshot-count", 5, "`--snapshot-count` must have the form `--flag=value`");
         check("-snapshot-count=1", 5, "`-snapshot-count=1` must have the form `--flag=value`");
         check("--cors=a\nb", 5, "`--cors=a\\nb` must have the form `--flag=value`");
+        let disabled = "--auto-tls is managed by the provider: it is always disabled, so remove it";
+        check("--auto-tls=false", 6, disabled);
         check("--data-dir=/x", 6, "--data-dir is managed by the provider: use `data_dir`");
         check(
             "--unsafe-no-fsync=true",

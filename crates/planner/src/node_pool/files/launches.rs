@@ -41,7 +41,26 @@ pub struct StartSettings {
     no_proxy: Vec<String>,
 }
 
+/// The fields of the kubelet that its checkpoints of processors and memory depend on. It exits if a checkpoint does not fit them.
+const CHECKPOINTED: [&str; 8] = [
+    "cpuManagerPolicy",
+    "cpuManagerPolicyOptions",
+    "evictionHard",
+    "kubeReserved",
+    "memoryManagerPolicy",
+    "reservedMemory",
+    "reservedSystemCPUs",
+    "systemReserved",
+];
+
 impl Settings {
+    /// Returns true if the checkpoints of a kubelet that was started with `before` may not fit these settings.
+    pub fn outdates_checkpoints(&self, before: &StartSettings) -> bool {
+        let differs = |field: &&str| self.kubelet.get(*field) != before.kubelet.get(*field);
+        // Each of those fields also has a flag.
+        CHECKPOINTED.iter().any(differs) || self.kubelet_arguments != before.extra_args
+    }
+
     /// Selects the settings of a node that need a drain and a restart.
     pub fn start_settings(
         &self,

@@ -14,6 +14,7 @@ pub mod registries;
 mod tests;
 mod top_level_keys;
 mod units;
+mod unknown_fields;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -24,7 +25,10 @@ pub use self::launches::StartSettings;
 pub use self::proxy::Proxy;
 use self::registries::Registry;
 pub use self::top_level_keys::top_level_keys;
-pub use self::units::{RESERVED_FLAGS, release_of_client, with_shims_killed_on_stop};
+pub use self::units::{
+    DEFAULT_FLAGS, RESERVED_FLAGS, release_of_client, with_shims_killed_on_stop,
+};
+pub use self::unknown_fields::{unknown_to_containerd, unknown_to_kubelet};
 use super::desired::software::{Family, ToolVersions};
 use crate::control_plane::{Cidr, Version};
 use crate::name::Name;
@@ -47,6 +51,9 @@ pub mod paths {
     pub const IMAGES: &str = "/etc/kubelet/images";
     /// The kubelet's state directory. Storage drivers expect this path.
     pub const STATE: &str = "/var/lib/kubelet";
+    /// The files in which a kubelet records the processors and the memory that it has assigned to containers.
+    pub const CHECKPOINTS: [&str; 2] =
+        ["/var/lib/kubelet/cpu_manager_state", "/var/lib/kubelet/memory_manager_state"];
     /// The entries that a kubelet or the pool creates in [`STATE`].
     pub const STATE_ENTRIES: [&str; 16] = [
         "pki",

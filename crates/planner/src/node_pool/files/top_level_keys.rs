@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// The keys and tables at the top of containerd's configuration (`Config` in `cmd/containerd/server/config`).
-const KEYS: [&str; 18] = [
+pub(super) const KEYS: [&str; 18] = [
     "cgroup",
     "debug",
     "disabled_plugins",

@@ -39,6 +39,15 @@ pub const RESERVED_FLAGS: [(&str, Option<&str>); 22] = [
     ("tls-private-key-file", None),
 ];
 
+/// The reserved flags as hardening guides list them. Every kubelet has these settings.
+pub const DEFAULT_FLAGS: [&str; 5] = [
+    "--anonymous-auth=false",
+    "--authentication-token-webhook=true",
+    "--authorization-mode=Webhook",
+    "--rotate-certificates=true",
+    "--rotate-server-certificates=true",
+];
+
 /// The search path that systemd gives to services.
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 

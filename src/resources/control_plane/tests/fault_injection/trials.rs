@@ -132,6 +132,18 @@ async fn undoes_setting_that_prevents_election() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn names_rotation_that_undo_leaves() {
+    let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
+    engine.apply(&machines, Some(&plain("a1 b2"))).await.unwrap();
+    let advised = spec("a1 b2", &json!({"rotations": {"encryption_key": 2}}));
+    let both = edited(advised.clone(), &json!({"enable_admission_plugins": ["AlwaysDeny"]}));
+    let error = engine.apply(&machines, Some(&both)).await.unwrap_err();
+    assert!(error.contains("Keep the change of `rotations"), "{error}");
+    engine.apply(&machines, Some(&advised)).await.unwrap();
+    assert!(engine.has_empty_plan(&machines, Some(&advised)).await, "{}", engine.warnings);
+}
+
+#[tokio::test(start_paused = true)]
 async fn tries_setting_although_policy_refuses_config_maps() {
     let (machines, mut engine) = created("a1 b2 c3", &[21]).await;
     machines.programs().tenants.refuses_config_maps = true;

@@ -70,3 +70,17 @@ async fn gives_proxy_only_to_new_pool() {
     let planned = new_engine().plan(&client, &new_engine().config(&offered)).await.unwrap();
     assert!(format!("{:?}", planned.state.get("api_proxy")).contains("7445"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn removes_checkpoint_only_if_its_setting_changes() {
+    const CHECKPOINT: &str = "/var/lib/kubelet/cpu_manager_state";
+    let mut pool = Running::new().await;
+    let machines = Arc::clone(&pool.machines);
+    let host = machines.host(HOSTS[1]);
+    host.edit(CHECKPOINT, b"{}");
+    pool.apply(&upgraded()).await;
+    assert!(host.file(CHECKPOINT).is_some());
+    let kubelet = json!({"system_reserved": {"cpu": "700m"}});
+    pool.apply(&spec(2, &json!({"version": "1.34.5", "kubelet": kubelet}))).await;
+    assert_eq!(host.file(CHECKPOINT), None);
+}

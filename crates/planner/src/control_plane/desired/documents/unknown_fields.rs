@@ -1,4 +1,4 @@
-//! The search for fields that an API server ignores. A misspelt field of a security setting takes a restriction away without an error.
+//! The search for fields that a program ignores. A misspelt field of a security setting takes a restriction away without an error.
 
 use std::fmt;
 
@@ -78,6 +78,41 @@ fn below(value: &Value, shape: &Shape, at: &str, case: Case) -> Vec<UnknownField
         }
         _ => Vec::new(),
     }
+}
+
+/// Returns the fields of a document that a list of paths such as `logging.format` lacks. `*` in a path stands for any key. A field is
+/// searched only if the list has paths below it.
+pub(crate) fn find_unlisted(
+    document: &Value,
+    paths: &[&'static str],
+    case: Case,
+) -> Vec<UnknownField> {
+    unlisted(document, paths, "", case)
+}
+
+fn unlisted(value: &Value, paths: &[&'static str], at: &str, case: Case) -> Vec<UnknownField> {
+    let mut found = Vec::new();
+    if paths.is_empty() {
+        return found;
+    }
+    for (index, item) in value.as_array().into_iter().flatten().enumerate() {
+        found.extend(unlisted(item, paths, &format!("{at}[{index}]"), case));
+    }
+    let split: Vec<_> = paths.iter().map(|it| it.split_once('.').unwrap_or((it, ""))).collect();
+    let dot = if at.is_empty() { "" } else { "." };
+    for (name, field) in value.as_object().into_iter().flatten() {
+        let is_same = |it: &str| {
+            it == "*" || it == name || case == Case::Ignored && it.eq_ignore_ascii_case(name)
+        };
+        let mut rests: Vec<_> = split.iter().filter(|it| is_same(it.0)).map(|it| it.1).collect();
+        if rests.is_empty() {
+            let meant = split.iter().map(|it| it.0).find(|it| letters(it) == letters(name));
+            found.push(UnknownField { parent: at.to_owned(), name: Some(name.clone()), meant });
+        }
+        rests.retain(|it| !it.is_empty());
+        found.extend(unlisted(field, &rests, &format!("{at}{dot}{name}"), case));
+    }
+    found
 }
 
 fn letters(name: &str) -> String {

@@ -229,6 +229,9 @@ fn controller(
         format!("--client-ca-file={}", at.pki("ca.crt")),
         format!("--requestheader-client-ca-file={}", at.pki("front-proxy-ca.crt")),
     ];
+    if desired.extras(component).config.is_some() {
+        lines.push(format!("--config={}", at.config(super::scheduler::SCHEDULER_FILE)));
+    }
     // Without these flags the component uses a self-signed certificate, which a client cannot verify before it sends a token.
     if desired.metrics == Metrics::Node {
         let leaf = at.pki(component.program().trim_start_matches("kube-"));
