@@ -6,6 +6,9 @@ use super::{Config, Error, Key, Machine, Resource, System};
 /// The words of the refusal to remove a member that an API server needs. It comes when that removal is next, possibly after other changes.
 pub(super) const MEMBER_IS_NEEDED: &str = "is the last etcd member that the API server";
 
+/// The words about a host that a killed apply had begun to add to an earlier cluster. The state never knew it, so nothing has cleaned it.
+const HALF_OF_CA: &str = "still has the CA key without its certificate";
+
 /// Returns the first number after `words` in a text.
 fn number_after(text: &str, words: &str) -> Option<u32> {
     let (_, rest) = text.split_once(words)?;
@@ -99,6 +102,10 @@ impl<S: System> Operator<S> {
             let members = interrupted.ok_or("no apply has added a member")?.members.clone();
             let first = Config { members, ..config.clone() };
             pending.push(first);
+        } else if text.contains("etcd cluster was not created") && text.contains(HALF_OF_CA) {
+            for machine in config.members.values() {
+                self.system.reinstall(*machine);
+            }
         } else if text.contains("The restore generation is lower than before") {
             config.restore = None;
         } else if text.contains("set `restore.clients_stopped = true`") {
