@@ -70,7 +70,8 @@ mod soak {
 
         let moved = format!("{}.77", address.rsplit_once('.').unwrap().0);
         let config = fs::read_to_string(at.path("main.tf")).unwrap().replace(&address, &moved);
-        fs::write(at.path("main.tf"), &config).unwrap();
+        let allowed = format!("{ON}\nallow_outage_of = \"{address}:6443\"");
+        fs::write(at.path("main.tf"), config.replace(ON, &allowed)).unwrap();
         at.apply_until_clean();
         leads_to(&on, &[&moved]);
 
