@@ -146,3 +146,13 @@ pub(crate) fn too_large() -> Json {
 async fn refuses_documents_that_fit_no_record() {
     expect(&plan_of(Some(&json!({})), &too_large()).await, &json!({}), "audit", "is too large");
 }
+
+/// The tokens of Entra ID lack `email_verified`, so the guide's general example would refuse them.
+#[test]
+fn has_example_for_entra_without_rule_on_email() {
+    let guide = include_str!("../../../../docs/guides/access.md");
+    let example = |issuer: &str| guide.split("```").find(|it| it.contains(issuer)).unwrap();
+    assert!(example("https://login.example.test").contains("claims.email_verified == true"));
+    let entra = example("https://login.microsoftonline.com/");
+    assert!(entra.contains(r#"claim = "oid""#) && !entra.contains("email"), "{entra}");
+}
