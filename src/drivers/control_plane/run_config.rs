@@ -51,7 +51,7 @@ pub struct RunConfig {
     pub recovery: Option<Recovery>,
     /// The inputs for the bundle in etcd. `None` if the user has given a bundle, or if this run cannot need one.
     pub etcd_recovery: Option<EtcdRecovery>,
-    /// True if the data in etcd decides whether the Service `kubernetes` gets the desired endpoints.
+    /// True if a create may find an existing cluster's data in etcd. The Service `kubernetes` then keeps the route that it has in that data.
     pub is_route_open: bool,
     /// The hosts in `migrate_from`, if this run creates the control plane.
     pub old_hosts: Option<Vec<Target>>,

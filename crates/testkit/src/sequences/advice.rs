@@ -6,7 +6,8 @@ use super::{Config, Error, Key, Machine, Resource, System};
 /// The words of the refusal to remove a member that an API server needs. It comes when that removal is next, possibly after other changes.
 pub(super) const MEMBER_IS_NEEDED: &str = "is the last etcd member that the API server";
 
-/// The words about a host that a killed apply had begun to add to an earlier cluster. The state never knew it, so nothing has cleaned it.
+/// Part of the refusal to create etcd on a host that has only half of a CA. An apply leaves such a host behind if it is killed while it
+/// copies the CA to a new member.
 const HALF_OF_CA: &str = "still has the CA key without its certificate";
 
 /// Returns the first number after `words` in a text.

@@ -21,7 +21,7 @@ use crate::engine::Fleet;
 /// The time in which a standby takes a vacant lease, unless something prevents it.
 const ELECTION_LIMIT: Duration = Duration::from_secs(20);
 
-/// The time after which nothing waits for a leader any more. What the rest of the apply does may bring one.
+/// The time after which an apply stops waiting for a leader. Its later steps may be what an election needs.
 const LEADER_PATIENCE: Duration = Duration::from_mins(1);
 
 /// The time after which a controller gives up a write to its Lease: half of `--leader-elect-renew-deadline`.
@@ -129,7 +129,7 @@ impl ControlPlane<'_> {
         self.ask_any_server(|api| async move { undecryptable_secret(&api).await }).await
     }
 
-    /// Returns true if nothing waits for the leaders any more, because a lease stays vacant or no API server reports the leases.
+    /// Returns true if the apply should stop waiting for the leaders, because a lease stays vacant or no API server reports the leases.
     pub(crate) fn is_election_overdue(&self) -> bool {
         self.round.is_report_overdue || self.stays_vacant()
     }
@@ -138,7 +138,7 @@ impl ControlPlane<'_> {
         self.round.vacant_since.is_some_and(|it| LEADER_PATIENCE <= it.elapsed())
     }
 
-    /// Postpones the election if a lease stays vacant although nothing in the cluster is seen to prevent it.
+    /// Records the missing leader as postponed work if a lease stays vacant, and no webhook or policy was found to be the cause.
     pub(crate) fn postpone_unexplained_election(&mut self) {
         let is_recorded =
             |it: &HostObservation| it.host_state.postponed.contains_key(&ClusterWork::Election);

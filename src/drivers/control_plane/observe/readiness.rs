@@ -51,7 +51,7 @@ pub(crate) struct Round {
     pub(super) vacant_since: Option<Instant>,
     /// The time at which the cause of a vacant lease was last looked for.
     pub(super) cause_sought: Option<Instant>,
-    /// True if the API servers have had their time to report the leases, and have not done so since.
+    /// True if a request for the leases has timed out, and no later one has succeeded.
     pub(crate) is_report_overdue: bool,
     /// True if the planner had to wait after the last round.
     pub(crate) planner_waits: bool,
@@ -327,7 +327,7 @@ impl Round {
         is_served && (self.holders.is_none() || self.has_admins.is_none())
     }
 
-    /// Ends the wait for the leases if a ready API server has not reported them although this round has waited for that.
+    /// Updates `is_report_overdue`. `has_waited` is true if this round gave the API servers extra time to report the leases.
     fn note_report(&mut self, has_waited: bool) {
         if self.holders.is_some() {
             self.is_report_overdue = false;

@@ -1,4 +1,4 @@
-//! The choice of a containerd release for a new pool whose hosts have too old a package.
+//! The default containerd of a new pool. An upstream release replaces the distribution's package if that is too old for Kubernetes.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::drivers::node_pool::Pool;
 use crate::engine::{FleetKey, most_severe};
 
 impl Pool<'_> {
-    /// Installs the release if the packages, which are installed by now, call for it. If it cannot be had, the pool keeps the packages.
+    /// Installs the default release if the installed package is too old. If that installation fails, the pool keeps the package.
     pub(super) async fn choose_runtime(&mut self) -> Result<(), HostError> {
         if !self.config.may_choose_runtime {
             return Ok(());

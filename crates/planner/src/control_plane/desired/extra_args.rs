@@ -305,13 +305,12 @@ fn error_of(
     if UNSAFE.contains(&flag.as_str()) || flag.starts_with("insecure-") {
         return Some(ArgumentError::Unsafe(flag));
     }
-    let is_local_controller =
-        component != Component::ApiServer && argument == "--bind-address=127.0.0.1";
-    let is_default = DEFAULTS.contains(&argument) || is_local_controller;
-    if is_default && component.instead_of(&flag).is_some() {
-        return Some(ArgumentError::Repeated(argument.to_owned()));
-    }
     if let Some(instead) = component.instead_of(&flag) {
+        let is_local_controller =
+            component != Component::ApiServer && argument == "--bind-address=127.0.0.1";
+        if DEFAULTS.contains(&argument) || is_local_controller {
+            return Some(ArgumentError::Repeated(argument.to_owned()));
+        }
         return Some(ArgumentError::Owned { flag, instead });
     }
     if !seen.insert(flag.clone()) {

@@ -11,7 +11,7 @@ use crate::control_plane::desired::extra_args::Arguments;
 /// The name of the file.
 pub const SCHEDULER_FILE: &str = "scheduler.yaml";
 
-/// The scheduler checks all other fields strictly in its dry run.
+/// The fields that the plan checks. The scheduler itself rejects unknown and invalid fields, in its dry run before any restart.
 const SHAPE: Shape = Required(&Object(&[
     ("apiVersion", Required(&OneOf(&["kubescheduler.config.k8s.io/v1"]))),
     ("kind", Required(&OneOf(&["KubeSchedulerConfiguration"]))),
@@ -75,7 +75,7 @@ impl SchedulerConfig {
         }
     }
 
-    /// Renders the file for a scheduler whose kubeconfig is at this path.
+    /// Renders the configuration file. Adds the path of the scheduler's kubeconfig, and turns profiling off unless the user has set it.
     pub(super) fn render(&self, kubeconfig: &str) -> String {
         let mut document = self.0.clone();
         document["clientConnection"]["kubeconfig"] = kubeconfig.into();
@@ -85,7 +85,7 @@ impl SchedulerConfig {
         format!("{document:#}\n")
     }
 
-    /// Returns a text that changes only with the user's settings.
+    /// Returns the user's document as compact JSON, so that a change of comments or layout restarts no scheduler.
     pub(super) fn settings(&self) -> String {
         self.0.to_string()
     }

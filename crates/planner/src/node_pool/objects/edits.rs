@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use formats::stored_object::FIELD_MANAGER as MANAGER;
 use serde_json::{Map, Value};
 
 use super::{DIGEST, KUBECONFIG, Object, PROXY_SETTINGS, digest, embedded_ca};
@@ -10,8 +11,6 @@ use crate::kubernetes::{ConfigMap, Metadata};
 use crate::name::List;
 use crate::yaml;
 
-/// The name under which API servers record the provider's server-side applies.
-const MANAGER: &str = "terraform-provider-ha";
 /// Key of the configuration file in the ConfigMap of CoreDNS.
 const COREFILE: &str = "Corefile";
 /// Field of the pod ranges in the settings of kube-proxy.

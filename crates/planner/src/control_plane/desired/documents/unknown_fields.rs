@@ -37,6 +37,16 @@ pub(crate) enum Case {
     Ignored,
 }
 
+impl Case {
+    /// Returns true if the decoder reads a field that is written as `name` into the field `known`.
+    fn matches(self, known: &str, name: &str) -> bool {
+        match self {
+            Self::Exact => known == name,
+            Self::Ignored => known.eq_ignore_ascii_case(name),
+        }
+    }
+}
+
 /// Returns the unknown fields of a document, or none if it cannot be read.
 pub(crate) fn find(text: &str, shape: &Shape, content: Content, case: Case) -> Vec<UnknownField> {
     let mut document = yaml::to_json(text).unwrap_or_default();
@@ -66,9 +76,7 @@ fn below(value: &Value, shape: &Shape, at: &str, case: Case) -> Vec<UnknownField
         (Shape::Object(known), Value::Object(fields)) => {
             let dot = if at.is_empty() { "" } else { "." };
             let of_field = |(name, value): (&String, &Value)| {
-                let is_same =
-                    |it: &str| it == name || case == Case::Ignored && it.eq_ignore_ascii_case(name);
-                if let Some((name, shape)) = known.iter().find(|it| is_same(it.0)) {
+                if let Some((name, shape)) = known.iter().find(|it| case.matches(it.0, name)) {
                     return below(value, shape, &format!("{at}{dot}{name}"), case);
                 }
                 let meant = known.iter().map(|it| it.0).find(|it| letters(it) == letters(name));
@@ -80,8 +88,8 @@ fn below(value: &Value, shape: &Shape, at: &str, case: Case) -> Vec<UnknownField
     }
 }
 
-/// Returns the fields of a document that a list of paths such as `logging.format` lacks. `*` in a path stands for any key. A field is
-/// searched only if the list has paths below it.
+/// Returns the fields of a document that are not in `paths`, which lists the known fields in a form such as `logging.format`. `*` in a
+/// path stands for any key. If a path ends at a field, that field may have any content.
 pub(crate) fn find_unlisted(
     document: &Value,
     paths: &[&'static str],
@@ -101,9 +109,7 @@ fn unlisted(value: &Value, paths: &[&'static str], at: &str, case: Case) -> Vec<
     let split: Vec<_> = paths.iter().map(|it| it.split_once('.').unwrap_or((it, ""))).collect();
     let dot = if at.is_empty() { "" } else { "." };
     for (name, field) in value.as_object().into_iter().flatten() {
-        let is_same = |it: &str| {
-            it == "*" || it == name || case == Case::Ignored && it.eq_ignore_ascii_case(name)
-        };
+        let is_same = |known: &str| known == "*" || case.matches(known, name);
         let mut rests: Vec<_> = split.iter().filter(|it| is_same(it.0)).map(|it| it.1).collect();
         if rests.is_empty() {
             let meant = split.iter().map(|it| it.0).find(|it| letters(it) == letters(name));
