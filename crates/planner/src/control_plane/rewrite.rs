@@ -39,13 +39,18 @@ fn sufficient_quota(space: Space) -> u64 {
 
 /// Returns the action that makes room for a rewrite.
 fn advice(space: Space) -> String {
-    let defragmented = Space { file: space.in_use, ..space };
-    if 0 < secrets_that_fit(defragmented, space.in_use) {
+    let has_room = |file, quota| 0 < secrets_that_fit(Space { file, quota, ..space }, space.in_use);
+    if has_room(space.in_use, space.quota) {
         return "Run `terraform-provider-ha defragment`, which frees the rest.".to_owned();
     }
     let quota = sufficient_quota(space).min(MAX_QUOTA);
-    if 0 < secrets_that_fit(Space { quota, ..defragmented }, space.in_use) {
+    if has_room(space.file, quota) {
         return format!("Raise `quota_backend_bytes` to {quota}.");
+    }
+    if has_room(space.in_use, quota) {
+        return format!(
+            "Run `terraform-provider-ha defragment`, and raise `quota_backend_bytes` to {quota}."
+        );
     }
     "No quota would be enough: delete objects that you do not need, and run `terraform-provider-ha defragment`.".to_owned()
 }
@@ -185,6 +190,7 @@ mod tests {
             (7900, 3000, 8192, "Run `terraform-provider-ha defragment`"),
             (7900, 7000, 8192, "No quota would be enough"),
             (7000, 7000, 7168, "No quota would be enough"),
+            (7900, 6050, 8000, "defragment`, and raise `quota_backend_bytes` to 8589934592"),
             (1600, 1600, 2048, "Raise `quota_backend_bytes` to 5"),
         ];
         for (file, in_use, quota, expected) in cases {
