@@ -84,7 +84,7 @@ fn reaches_pods(facts: &FactsReply, arguments: &[String]) -> bool {
         .iter()
         .any(|it| it.path == paths::KUBELET_UNIT && it.kind() != file::Kind::Absent);
     let own_routes = ["--egress-selector-config-file", "--enable-aggregator-routing"];
-    is_node || own_routes.iter().any(|it| flag(arguments, it).is_some())
+    is_node || own_routes.iter().any(|it| flag(arguments, it).is_some_and(|it| it != "false"))
 }
 
 pub(super) struct NodeCheck<'a> {
