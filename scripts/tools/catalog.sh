@@ -23,8 +23,11 @@ describe() {
         archive=etcd-v$version-${system/_/-}.tar.gz sums=SHA256SUMS
         ;;
     kms) main=k8s.io/kms ;;
-    kubernetes | node)
+    kube-bench) main=github.com/aquasecurity/kube-bench minutes=3 ;;
+    kube-vip) main=github.com/kube-vip/kube-vip minutes=4 ;;
+    kubernetes | node | api-server)
         programs=(kube-apiserver kube-controller-manager kube-scheduler kubectl) packages='kubernetes-server kubernetes-client'
+        [[ $name != api-server ]] || programs=(kube-apiserver) packages=kubernetes-server
         [[ $name != node ]] || programs=(kubelet kubeadm kube-proxy) packages=kubernetes-node
         site=${KUBERNETES_RELEASES:-https://dl.k8s.io/v$version/bin/${system%_*}/${system#*_}}
         main=k8s.io/kubernetes module=kubernetes minutes=10
@@ -63,7 +66,7 @@ describe() {
 linker_flags() {
     local date package
     case $1 in
-    kubernetes | node)
+    kubernetes | node | api-server)
         date=$(go -C "$module" list -m -f '{{.Time.Format "2006-01-02T15:04:05Z07:00"}}' "$main") || return 1
         for package in k8s.io/component-base/version k8s.io/client-go/pkg/version; do
             # A Go module does not record the commit that it was created from.
@@ -72,7 +75,8 @@ linker_flags() {
         done
         ;;
     dex) say "-X $main/version.Version=$2" ;;
-    kms | step | versitygw) say "-X main.Version=$2" ;;
+    kube-bench) say "-X $main/cmd.KubeBenchVersion=$2" ;;
+    kms | kube-vip | step | versitygw) say "-X main.Version=$2" ;;
     # Without this flag, an engine reports VERSION-dev.
     terraform | tofu) say "-X $main/version.dev=no" ;;
     esac
@@ -86,7 +90,8 @@ has_version() {
     terraform-provider-*) return 0 ;;
     terraform | tofu) printed=$(engine_version "$1") ;;
     cargo-*) printed=$("$1" "${1##*/cargo-}" --version 2>/dev/null || "$1" --version) ;;
-    etcdctl | etcdutl) printed=$("$1" version) ;;
+    etcdctl | etcdutl | kube-bench) printed=$("$1" version) ;;
+    kube-vip) printed=$("$1" version | grep Version) ;;
     kubeadm) printed=$("$1" version --output=short) ;;
     kubectl) printed=$("$1" version --client) ;;
     *) printed=$("$1" --version) ;;

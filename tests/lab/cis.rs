@@ -1,7 +1,6 @@
 //! A run of the CIS benchmark with kube-bench, compared with the commands and the result in the security guide.
 
-use std::env;
-
+use harness::binaries::binaries;
 use harness::engine::Engine;
 use harness::lab::cluster::Cluster;
 use harness::lab::program::run;
@@ -11,17 +10,22 @@ mod soak {
 
     #[test]
     fn passes_checks_as_documented() {
-        let Ok(release) = env::var("KUBE_BENCH") else {
-            return harness::skipped::record("KUBE_BENCH is not set");
-        };
+        let Some(release) = binaries("kube-bench", "default") else { return };
         let Some(on) = Cluster::with_kubernetes(Engine::Tofu, 1) else { return };
         on.spec_control_plane(
             &[("a", 0)],
             "anonymous_paths = []\nenable_admission_plugins = [\"AlwaysPullImages\"]",
         );
         on.at.apply();
-        run("cp", &["-R", &release, on.lab.hosts[0].root().join("bench").to_str().unwrap()])
-            .unwrap();
+        run(
+            "cp",
+            &[
+                "-R",
+                release.to_str().unwrap(),
+                on.lab.hosts[0].root().join("bench").to_str().unwrap(),
+            ],
+        )
+        .unwrap();
 
         let (_, page) =
             include_str!("../../docs/guides/security.md").split_once("## CIS benchmark").unwrap();

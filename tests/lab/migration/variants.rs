@@ -1,12 +1,11 @@
 //! Migrations of clusters that differ from kubeadm's defaults: in their etcd, their add-ons, their registry or their endpoint.
 
-use std::{env, fs};
+use std::fs;
 
 use harness::binaries::binaries;
 use harness::engine::Engine;
 use harness::lab::kubeadm::install;
 use harness::processes::until;
-use harness::skipped;
 use harness::versions::{ETCD, KUBERNETES};
 use serde_json::json;
 
@@ -82,16 +81,13 @@ mod soak {
             .prints("waiting for h1 to become ready (h1: its ");
     }
 
-    /// `KUBE_VIP` is the path of a static build of kube-vip.
     #[test]
     fn takes_address_from_kube_vip() {
-        let Some(binary) = env::var_os("KUBE_VIP") else {
-            return skipped::record("KUBE_VIP is not set");
-        };
+        let Some(programs) = binaries("kube-vip", "default") else { return };
         let Some(on) = hosts(Engine::Tofu, 3) else { return };
         let (it, lab) = (Migration::new(&on, &[0], &[1, 2], &[]), &on.lab);
         let (operator, address, root) = (&it.operator, lab.virtual_ip(), lab.hosts[0].root());
-        fs::copy(binary, root.join("opt/kube-vip")).unwrap();
+        fs::copy(programs.join("kube-vip"), root.join("opt/kube-vip")).unwrap();
         let image = "ghcr.io/kube-vip/kube-vip:lab";
         lab.ssh(0, &format!("ctr -n k8s.io images tag registry.k8s.io/pause:3.10.1 {image}"));
         // kube-vip stays on the loopback interface. The kernel answers ARP for its address on the host's other interface.
