@@ -12,6 +12,7 @@ pub mod defragmentation;
 pub mod disk;
 pub mod etcd_proxy;
 pub mod fapolicyd;
+pub mod kubernetes;
 pub mod nginx;
 pub mod node;
 pub mod recovery;

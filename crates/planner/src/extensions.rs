@@ -2,22 +2,18 @@
 
 use std::fmt;
 
-use crate::kubernetes::{Metadata, api_types};
+use formats::kubernetes::Collection;
+use k8s_openapi::api::admissionregistration::v1::{
+    MutatingWebhookConfiguration, ValidatingWebhookConfiguration,
+};
+use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 
-/// The API paths of the webhook configurations.
-pub const WEBHOOKS: [&str; 2] = [
-    "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations",
-    "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations",
-];
-
-/// The API paths of the collections whose objects are read as an [`Extension`].
-pub const EXTENSIONS: [&str; 3] =
-    [WEBHOOKS[0], WEBHOOKS[1], "/apis/apiregistration.k8s.io/v1/apiservices"];
+use crate::kubernetes::{Metadata as _, ObjectMeta, api_types};
 
 api_types! {
     /// A webhook configuration or an APIService.
     pub struct Extension {
-        metadata: Metadata,
+        metadata: ObjectMeta,
         webhooks: Vec<Webhook>,
         spec: Destination,
     }
@@ -35,11 +31,25 @@ api_types! {
     }
 
     struct Destination {
-        service: Option<Metadata>,
+        service: Option<ObjectMeta>,
     }
 }
 
 impl Extension {
+    /// Returns the collections of the webhook configurations.
+    pub fn webhook_collections() -> [Collection; 2] {
+        [
+            Collection::all::<MutatingWebhookConfiguration>(),
+            Collection::all::<ValidatingWebhookConfiguration>(),
+        ]
+    }
+
+    /// Returns the collections of all extensions.
+    pub fn collections() -> [Collection; 3] {
+        let [mutating, validating] = Self::webhook_collections();
+        [mutating, validating, Collection::all::<APIService>()]
+    }
+
     /// Returns true if an API server calls it through a Service.
     pub fn is_in_service(&self) -> bool {
         self.spec.service.is_some() || self.webhooks_in_services().next().is_some()
@@ -71,6 +81,6 @@ impl Rule {
 impl fmt::Display for Extension {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = if self.webhooks.is_empty() { "aggregated API" } else { "webhook" };
-        write!(f, "the {kind} {}", self.metadata.name)
+        write!(f, "the {kind} {}", self.metadata.name())
     }
 }

@@ -1,10 +1,17 @@
 //! The fields of Kubernetes objects that the provider reads. [`crate::node_pool::node`] has the Node object.
 //!
+//! They are smaller than the whole objects of `k8s-openapi`, which matters in a list of all pods.
+//!
 //! A field that is absent or null has its default value, and unknown fields are ignored. These types are therefore never written back.
 
 use std::collections::BTreeMap;
 
+use formats::kubernetes::{Collection, ObjectKey, SYSTEM};
+use k8s_openapi::api::{apps, core};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
+pub use kube_core::ObjectMeta;
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 
 /// Declares structs that are read from the Kubernetes API, with field names in camel case and the default for absent and null fields.
 macro_rules! api_types {
@@ -15,7 +22,7 @@ macro_rules! api_types {
         }
     )*) => {$(
         $(#[$attribute])*
-        #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize)]
+        #[derive(Clone, Debug, Default, PartialEq, serde::Deserialize)]
         #[serde(default, rename_all = "camelCase")]
         $visibility struct $name {$(
             $(#[$field_attribute])*
@@ -34,51 +41,15 @@ pub(crate) fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Defaul
 }
 
 api_types! {
-    /// The metadata of an object. Times are in RFC 3339 format and in UTC, so they can be compared as strings.
-    pub struct Metadata {
-        pub name: String,
-        pub namespace: String,
-        /// Identity of the object. A new object with the same name has another one.
-        pub uid: String,
-        pub resource_version: String,
-        pub generation: u64,
-        pub creation_timestamp: String,
-        /// The end of the grace period, if the object is being deleted.
-        pub deletion_timestamp: Option<String>,
-        pub labels: BTreeMap<String, String>,
-        pub annotations: BTreeMap<String, String>,
-        pub owner_references: Vec<OwnerReference>,
-        pub finalizers: Vec<String>,
-        pub managed_fields: Vec<ManagedFields>,
-    }
-
-    /// A reference to the owner of an object.
-    pub struct OwnerReference {
-        pub kind: String,
-        pub name: String,
-        /// True if the owner replaces the object when it is deleted.
-        pub controller: bool,
-    }
-
-    /// The record of one client's changes to an object.
-    pub struct ManagedFields {
-        /// Time of the client's last change.
-        pub time: String,
-        /// The name of the client.
-        pub manager: String,
-        /// The tree of the fields that the client was the last to change, with keys such as `f:spec`.
-        pub fields_v1: serde_json::Value,
-    }
-
     /// A ConfigMap. An object of another kind can be read as one for its metadata.
     pub struct ConfigMap {
-        pub metadata: Metadata,
+        pub metadata: ObjectMeta,
         pub data: BTreeMap<String, String>,
     }
 
     /// A Pod.
     pub struct Pod {
-        pub metadata: Metadata,
+        pub metadata: ObjectMeta,
         pub status: PodStatus,
     }
 
@@ -96,13 +67,13 @@ api_types! {
 
     /// A DaemonSet.
     pub struct DaemonSet {
-        pub metadata: Metadata,
+        pub metadata: ObjectMeta,
         pub status: DaemonSetStatus,
     }
 
     /// The status of a DaemonSet.
     pub struct DaemonSetStatus {
-        pub observed_generation: u64,
+        pub observed_generation: i64,
         pub desired_number_scheduled: usize,
         pub updated_number_scheduled: usize,
         pub number_unavailable: usize,
@@ -128,47 +99,99 @@ pub struct Status {
     pub code: u16,
     /// The server's reason for a rejection. It is empty for 200 and 404.
     pub message: String,
+    /// The machine-readable causes of a rejection.
+    pub causes: Vec<String>,
 }
 
-impl Metadata {
-    /// Returns the value of a label.
-    pub fn label(&self, key: &str) -> Option<&str> {
-        self.labels.get(key).map(String::as_str)
-    }
+/// Returns the collection of all Node objects.
+pub fn all_nodes() -> Collection {
+    Collection::all::<core::v1::Node>()
+}
 
-    /// Returns the value of an annotation.
-    pub fn annotation(&self, key: &str) -> Option<&str> {
-        self.annotations.get(key).map(String::as_str)
-    }
+/// Returns the collection of the pods of all namespaces.
+pub fn all_pods() -> Collection {
+    Collection::all::<core::v1::Pod>()
+}
 
+/// Access to the optional fields of an object's metadata. An absent text is empty.
+pub trait Metadata {
+    fn name(&self) -> &str;
+    fn namespace(&self) -> &str;
+    fn label(&self, key: &str) -> Option<&str>;
+    fn annotation(&self, key: &str) -> Option<&str>;
     /// Returns the time of the last change, if the server has recorded one.
-    pub fn last_change(&self) -> Option<&str> {
-        self.managed_fields.iter().map(|it| it.time.as_str()).max()
+    fn last_change(&self) -> Option<&Time>;
+    /// Returns the name of each client that has changed the object, with the tree of the fields that it was the last to change. The
+    /// tree has keys such as `f:spec`.
+    fn writers(&self) -> impl Iterator<Item = (&str, &Value)>;
+}
+
+impl Metadata for ObjectMeta {
+    fn name(&self) -> &str {
+        self.name.as_deref().unwrap_or_default()
+    }
+
+    fn namespace(&self) -> &str {
+        self.namespace.as_deref().unwrap_or_default()
+    }
+
+    fn label(&self, key: &str) -> Option<&str> {
+        self.labels.as_ref()?.get(key).map(String::as_str)
+    }
+
+    fn annotation(&self, key: &str) -> Option<&str> {
+        self.annotations.as_ref()?.get(key).map(String::as_str)
+    }
+
+    fn last_change(&self) -> Option<&Time> {
+        self.managed_fields.iter().flatten().filter_map(|it| it.time.as_ref()).max()
+    }
+
+    fn writers(&self) -> impl Iterator<Item = (&str, &Value)> {
+        let entries = self.managed_fields.iter().flatten();
+        entries.filter_map(|it| {
+            Some((it.manager.as_deref().unwrap_or_default(), &it.fields_v1.as_ref()?.0))
+        })
+    }
+}
+
+impl ConfigMap {
+    /// Returns the place of a ConfigMap.
+    pub fn key(namespace: &str, name: &str) -> ObjectKey {
+        Collection::within::<core::v1::ConfigMap>(namespace).object(name)
+    }
+
+    /// Returns the place of the ConfigMap of kube-proxy.
+    pub fn of_kube_proxy() -> ObjectKey {
+        Self::key(SYSTEM, "kube-proxy")
     }
 }
 
 impl Pod {
     /// Returns the namespace and the name, such as `kube-system/coredns-1`.
     pub fn title(&self) -> String {
-        format!("{}/{}", self.metadata.namespace, self.metadata.name)
+        format!("{}/{}", self.metadata.namespace(), self.metadata.name())
     }
 
-    /// Returns the API path of the pod.
-    pub fn path(&self) -> String {
-        format!("/api/v1/namespaces/{}/pods/{}", self.metadata.namespace, self.metadata.name)
+    /// Returns the place of the pod.
+    pub fn key(&self) -> ObjectKey {
+        Collection::within::<core::v1::Pod>(self.metadata.namespace()).object(self.metadata.name())
+    }
+
+    /// Returns the owner that replaces the pod when it is deleted.
+    fn owner(&self) -> Option<&OwnerReference> {
+        self.metadata.owner_references.iter().flatten().find(|it| it.controller == Some(true))
     }
 
     /// Returns the kind of the pod's controller, such as `DaemonSet`.
     pub fn controller(&self) -> Option<&str> {
-        let owners = &self.metadata.owner_references;
-        owners.iter().find(|it| it.controller).map(|it| it.kind.as_str())
+        self.owner().map(|it| it.kind.as_str())
     }
 
     /// Returns the namespace and the name of the pod's DaemonSet, if it has one.
     pub fn daemon_set(&self) -> Option<String> {
-        let mut owners = self.metadata.owner_references.iter();
-        let owner = owners.find(|it| it.controller && it.kind == "DaemonSet")?;
-        Some(format!("{}/{}", self.metadata.namespace, owner.name))
+        let owner = self.owner().filter(|it| it.kind == "DaemonSet")?;
+        Some(format!("{}/{}", self.metadata.namespace(), owner.name))
     }
 
     /// Returns true if the pod is Ready.
@@ -178,7 +201,7 @@ impl Pod {
 
     /// Returns true if the pod is the API's copy of a static pod.
     pub fn is_mirror(&self) -> bool {
-        self.metadata.annotations.contains_key("kubernetes.io/config.mirror")
+        self.metadata.annotation("kubernetes.io/config.mirror").is_some()
     }
 
     /// Returns true if all containers have exited and will not be restarted.
@@ -193,10 +216,20 @@ impl Pod {
 }
 
 impl DaemonSet {
+    /// Returns the place of a DaemonSet.
+    pub fn key(namespace: &str, name: &str) -> ObjectKey {
+        Collection::within::<apps::v1::DaemonSet>(namespace).object(name)
+    }
+
+    /// Returns the place of the DaemonSet of kube-proxy.
+    pub fn of_kube_proxy() -> ObjectKey {
+        Self::key(SYSTEM, "kube-proxy")
+    }
+
     /// Returns true if every node has a pod of the current template, and at most `unavailable` of these pods are not ready.
     pub fn is_rolled_out(&self, unavailable: usize) -> bool {
         let status = &self.status;
-        status.observed_generation == self.metadata.generation
+        status.observed_generation == self.metadata.generation.unwrap_or_default()
             && status.updated_number_scheduled == status.desired_number_scheduled
             && status.number_unavailable <= unavailable
     }
@@ -237,7 +270,7 @@ mod tests {
         }))
         .unwrap();
         assert_eq!(pod.title(), "shop/web");
-        assert_eq!(pod.path(), "/api/v1/namespaces/shop/pods/web");
+        assert_eq!(pod.key().to_string(), "/api/v1/namespaces/shop/pods/web");
         assert_eq!(pod.controller(), Some("Node"));
         assert!(pod.is_mirror() && pod.has_finished() && pod.is_terminating());
     }

@@ -7,21 +7,22 @@ use std::time::SystemTime;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use clients::kubernetes::{Api, Credentials};
+use clients::kubernetes::{Api, Credentials, Request};
+use formats::kubernetes::{Collection, ObjectKey, SYSTEM};
 use host::Host;
+use k8s_openapi::api::core;
 use planner::control_plane::Component;
-use planner::extensions::EXTENSIONS;
+use planner::extensions::Extension;
 use planner::kubeadm::{Addons, Migration, Need, OldHost, Source, StaticPod, parse, translate};
-use planner::kubernetes::{ConfigMap, Pod};
+use planner::kubernetes::{ConfigMap, Metadata as _, Pod, all_nodes};
+use planner::node_pool::AddonVersions;
 use planner::node_pool::node::Node;
 use planner::yaml;
-use serde::de::IgnoredAny;
 
 use super::{kind, require_regular, static_pods, text};
 use crate::engine::chain;
 
 const ADMIN: &str = "/etc/kubernetes/admin.conf";
-const SYSTEM: &str = "/api/v1/namespaces/kube-system";
 
 /// Reads and translates the cluster of a control plane host. `connect` opens the connection to another host, by its address.
 pub async fn survey(
@@ -72,8 +73,8 @@ pub async fn survey(
 /// the mirror pod of an API server.
 async fn read_objects(host: &Host, source: &mut Source) -> Result<Vec<Node>, String> {
     let api = open_api(host, &source.pods).await?;
-    for path in EXTENSIONS {
-        source.extensions.append(&mut api.list(path, "").await.map_err(|it| chain(&it))?);
+    for collection in Extension::collections() {
+        source.extensions.append(&mut api.list(&collection, "").await.map_err(|it| chain(&it))?);
     }
     let cluster = setting(&api, "kubeadm-config", "ClusterConfiguration").await?;
     let cluster = cluster.ok_or("the ConfigMap kubeadm-config is missing")?;
@@ -81,20 +82,21 @@ async fn read_objects(host: &Host, source: &mut Source) -> Result<Vec<Node>, Str
     for text in [cluster].into_iter().chain(setting(&api, "kubelet-config", "kubelet").await?) {
         source.documents.push(parse(&text)?);
     }
+    let [proxy, dns] = AddonVersions::keys();
     source.addons = Some(Addons {
-        has_kube_proxy: has_workload(&api, "daemonsets/kube-proxy").await?,
-        has_coredns: has_workload(&api, "deployments/coredns").await?,
+        has_kube_proxy: exists(&api, &proxy).await?,
+        has_coredns: exists(&api, &dns).await?,
     });
     let mirrors: Vec<Pod> = api
-        .list(&format!("{SYSTEM}/pods"), "spec.hostNetwork=true")
+        .list(&Collection::within::<core::v1::Pod>(SYSTEM), "spec.hostNetwork=true")
         .await
         .map_err(|it| chain(&it))?;
-    let mut nodes: Vec<Node> = api.list("/api/v1/nodes", "").await.map_err(|it| chain(&it))?;
+    let mut nodes: Vec<Node> = api.list(&all_nodes(), "").await.map_err(|it| chain(&it))?;
     nodes.retain(|node| {
         node.metadata.label("node-role.kubernetes.io/control-plane").is_some()
             || mirrors
                 .iter()
-                .any(|it| it.metadata.name.strip_prefix("kube-apiserver-") == Some(node.name()))
+                .any(|it| it.metadata.name().strip_prefix("kube-apiserver-") == Some(node.name()))
     });
     if nodes.is_empty() {
         return Err("it lists no control plane node".to_owned());
@@ -104,14 +106,12 @@ async fn read_objects(host: &Host, source: &mut Source) -> Result<Vec<Node>, Str
 
 /// Returns an entry of a ConfigMap in `kube-system`.
 async fn setting(api: &Api, name: &str, key: &str) -> Result<Option<String>, String> {
-    let map = api.get::<ConfigMap>(&format!("{SYSTEM}/configmaps/{name}")).await;
+    let map = api.get::<ConfigMap>(&ConfigMap::key(SYSTEM, name)).await;
     Ok(map.map_err(|it| chain(&it))?.and_then(|mut it| it.data.remove(key)))
 }
 
-async fn has_workload(api: &Api, name: &str) -> Result<bool, String> {
-    let found =
-        api.get::<IgnoredAny>(&format!("/apis/apps/v1/namespaces/kube-system/{name}")).await;
-    Ok(found.map_err(|it| chain(&it))?.is_some())
+async fn exists(api: &Api, key: &ObjectKey) -> Result<bool, String> {
+    api.request(Request::Get, key).await.map_err(|it| chain(&it))
 }
 
 async fn open_api(host: &Host, pods: &[StaticPod]) -> Result<Api, String> {

@@ -11,7 +11,7 @@ use planner::node_pool::postponement::Refused;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::cluster::{NODES, node};
+use super::cluster::node;
 use super::perform::endpoint::update_join_settings;
 use super::writes::{refusal, write};
 use crate::drivers::control_plane::Session;
@@ -89,7 +89,7 @@ impl<'a> NodeWriter<'a> {
 
     /// Sets annotations of the Node object.
     pub(super) async fn annotate(&mut self, annotations: &[(&str, &str)]) -> Result<(), HostError> {
-        self.patch("", json!({}), annotations).await.map(drop)
+        self.patch(None, json!({}), annotations).await.map(drop)
     }
 
     /// Marks the kubelet's last report as outdated, and sets annotations in the same write.
@@ -97,7 +97,7 @@ impl<'a> NodeWriter<'a> {
         &mut self,
         annotations: &[(&str, &str)],
     ) -> Result<(), HostError> {
-        if let Some(cause) = self.patch("/status", Node::clear_boot_id(), annotations).await? {
+        if let Some(cause) = self.patch(Some("status"), Node::clear_boot_id(), annotations).await? {
             let heartbeat = node(self.session, self.name).await?.heartbeat().to_owned();
             self.skipped.stale_report = Some(StaleReport { heartbeat, cause });
         }
@@ -131,7 +131,7 @@ impl<'a> NodeWriter<'a> {
     /// Applies a patch with these annotations. Returns the API server's message if it refuses the patch.
     async fn patch(
         &mut self,
-        subresource: &str,
+        subresource: Option<&str>,
         mut body: Value,
         annotations: &[(&str, &str)],
     ) -> Result<Option<String>, HostError> {
@@ -140,9 +140,10 @@ impl<'a> NodeWriter<'a> {
             body["metadata"]["annotations"][key] = (*value).into();
             backlog.annotations.remove(*key);
         }
-        let path = format!("{NODES}/{}{subresource}", self.name);
+        let request =
+            subresource.map_or(Request::Patch(&body), |it| Request::PatchSubresource(it, &body));
         let what = format!("annotate the Node object of {}", self.name);
-        let refused = refusal(write(self.session, Request::Patch(&body), &path, &what).await)?;
+        let refused = refusal(write(self.session, request, &Node::key(self.name), &what).await)?;
         if let Some(refused) = &refused
             && !annotations.is_empty()
         {

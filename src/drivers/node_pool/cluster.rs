@@ -5,9 +5,10 @@ use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use clients::kubernetes::Request;
+use formats::kubernetes::ObjectKey;
 use futures_util::future::try_join_all;
 use host::HostError;
-use planner::kubernetes::ConfigMap;
+use planner::kubernetes::{ConfigMap, all_nodes};
 use planner::node_pool::node::{Drainer, Node, Registration};
 use planner::node_pool::objects::ca_users::CaCopies;
 use planner::node_pool::objects::{self, Change, Edit, Object};
@@ -22,8 +23,6 @@ use super::writes::{WriteError, Written, delete, refusal, send, update_node, wri
 use super::{HostObservation, RunConfig};
 use crate::drivers::control_plane::Session;
 use crate::engine::FleetKey;
-
-pub(super) const NODES: &str = "/api/v1/nodes";
 
 /// One observation of the cluster through the Kubernetes API.
 #[derive(Debug)]
@@ -123,11 +122,11 @@ pub(super) async fn settings(session: &Session) -> Result<ClusterSettings, HostE
 /// # Errors
 /// No API server answers.
 pub async fn nodes(session: &Session) -> Result<Vec<Node>, HostError> {
-    session.list(NODES, "").await
+    session.list(&all_nodes(), "").await
 }
 
 pub(super) async fn node(session: &Session, name: &str) -> Result<Node, HostError> {
-    Ok(session.get::<Node>(&format!("{NODES}/{name}")).await?.unwrap_or_default())
+    Ok(session.get::<Node>(&Node::key(name)).await?.unwrap_or_default())
 }
 
 /// Reads the ConfigMaps from which pods get the cluster's CA.
@@ -135,9 +134,9 @@ pub(super) async fn node(session: &Session, name: &str) -> Result<Node, HostErro
 /// # Errors
 /// No API server answers.
 pub async fn ca_copies(session: &Session) -> Result<CaCopies, HostError> {
-    let (path, selector) = CaCopies::ROOTS;
+    let (proxy, (collection, selector)) = (ConfigMap::of_kube_proxy(), CaCopies::selection());
     let (kube_proxy, roots) =
-        tokio::try_join!(session.get(CaCopies::KUBE_PROXY), session.list(path, selector))?;
+        tokio::try_join!(session.get(&proxy), session.list(&collection, selector))?;
     Ok(CaCopies { kube_proxy, roots })
 }
 
@@ -149,7 +148,8 @@ pub(super) async fn register(
     address: IpAddr,
 ) -> Written {
     if !node(session, name).await?.exists() {
-        match send(session, Request::Create(&spec.new_node(name, address)), NODES).await {
+        match send(session, Request::Create(&spec.new_node(name, address)), &Node::key(name)).await
+        {
             // The session repeats a request whose answer was lost, so the object may exist by now.
             Err(error) if error.status() != Some(409) => {
                 let what = format!("create the Node object of {name}");
@@ -189,7 +189,8 @@ async fn object_changes(
     settings: &ClusterSettings,
     leaves: bool,
 ) -> Result<Vec<(Object, Change)>, HostError> {
-    let [proxy, dns] = AddonVersions::PATHS.map(|it| config.session.get(it));
+    let keys = AddonVersions::keys();
+    let [proxy, dns] = keys.each_ref().map(|it| config.session.get(it));
     let versions =
         AddonVersions::new(settings, &config.addons, tokio::try_join!(proxy, dns)?.into());
     let addons = addons(
@@ -209,12 +210,12 @@ pub(super) async fn changes(
     wanted: Vec<Object>,
     leaves: bool,
 ) -> Result<Vec<(Object, Change)>, HostError> {
-    let found = try_join_all(wanted.iter().map(|it| session.get::<Value>(&it.path))).await?;
+    let found = try_join_all(wanted.iter().map(|it| session.get::<Value>(&it.key))).await?;
     let mut changes = Vec::new();
     for (object, found) in wanted.into_iter().zip(found) {
         let typed = found.as_ref().map(ConfigMap::deserialize).transpose();
         let typed =
-            typed.map_err(|it| session.failed(&format!("read {}", object.path), it.to_string()))?;
+            typed.map_err(|it| session.failed(&format!("read {}", object.key), it.to_string()))?;
         match (object.change(typed.as_ref(), leaves), found.zip(typed)) {
             (Some(Change::Apply), Some((found, typed))) => {
                 changes.push((object.merged_with(&found, &typed), Change::Apply));
@@ -231,14 +232,14 @@ pub(super) async fn apply(
     session: &Session,
     changes: &[(Object, Change)],
 ) -> Result<Vec<Refused>, HostError> {
-    let mut refused: Vec<(&str, Refused)> = Vec::new();
+    let mut refused: Vec<(&ObjectKey, Refused)> = Vec::new();
     for (object, change) in changes {
-        let lacks_config = refused.iter().any(|it| Some(it.0) == object.config.as_deref());
+        let lacks_config = refused.iter().any(|it| Some(it.0) == object.config.as_ref());
         if lacks_config && *change == Change::Apply {
             continue;
         }
         let written = change_object(session, object, *change).await;
-        refused.extend(refusal(written)?.map(|it| (object.path.as_str(), it)));
+        refused.extend(refusal(written)?.map(|it| (&object.key, it)));
     }
     Ok(refused.into_iter().map(|it| it.1).collect())
 }
@@ -250,8 +251,8 @@ async fn change_object(session: &Session, object: &Object, change: Change) -> Wr
         Change::Rename => ("annotate", Request::Patch(&rename)),
         Change::Release => ("release", Request::Patch(&release)),
         Change::Delete => {
-            return delete(session, &object.path, &format!("delete the {}", object.title())).await;
+            return delete(session, &object.key, &format!("delete the {}", object.title())).await;
         }
     };
-    write(session, request, &object.path, &format!("{verb} the {}", object.title())).await
+    write(session, request, &object.key, &format!("{verb} the {}", object.title())).await
 }

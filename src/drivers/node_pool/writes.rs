@@ -4,15 +4,16 @@
 use std::time::Duration;
 
 use clients::kubernetes::{CallError, Request};
+use formats::kubernetes::ObjectKey;
 use host::HostError;
 use planner::kubernetes::ConfigMap;
 use planner::name::List;
 use planner::node_pool::node::Node;
 use planner::node_pool::postponement::Refused;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{NODES, node};
+use super::cluster::node;
 use crate::drivers::control_plane::Session;
 use crate::engine::{Run, poll};
 
@@ -77,13 +78,13 @@ pub(super) fn refusal(written: Written) -> Result<Option<Refused>, HostError> {
 pub(super) async fn send(
     session: &Session,
     request: Request<'_>,
-    path: &str,
+    key: &ObjectKey,
 ) -> Result<(), CallError> {
     let began = Instant::now();
-    match session.try_request(request, path).await {
+    match session.try_request(request, key).await {
         Err(error) if error.refusal().is_some() && began.elapsed() < SLOW_REFUSAL => {
             sleep(PAUSE).await;
-            session.try_request(request, path).await.map(drop)
+            session.try_request(request, key).await.map(drop)
         }
         answer => answer.map(drop),
     }
@@ -93,10 +94,10 @@ pub(super) async fn send(
 pub(super) async fn write(
     session: &Session,
     request: Request<'_>,
-    path: &str,
+    key: &ObjectKey,
     what: &str,
 ) -> Written {
-    send(session, request, path).await.map_err(|error| WriteError::of(session, what, error))
+    send(session, request, key).await.map_err(|error| WriteError::of(session, what, error))
 }
 
 /// Repeats a refused write for `limit`, because the pod of a webhook may be starting. Gives up early if the run must stop.
@@ -124,7 +125,7 @@ pub(super) async fn update_node(
         let node = node(session, name).await?;
         let Some(mut patch) = patch(&node).filter(|_| node.exists()) else { return Ok(()) };
         patch["metadata"]["resourceVersion"] = node.metadata.resource_version.into();
-        match send(session, Request::Patch(&patch), &format!("{NODES}/{name}")).await {
+        match send(session, Request::Patch(&patch), &Node::key(name)).await {
             Err(error) if error.status() == Some(409) && conflicts < MAX_CONFLICTS => {
                 conflicts += 1;
             }
@@ -134,12 +135,12 @@ pub(super) async fn update_node(
 }
 
 /// Deletes an object, and waits until it is gone. A finalizer that stays counts as a refusal.
-pub(super) async fn delete(session: &Session, path: &str, what: &str) -> Written {
-    write(session, Request::Delete(&json!({})), path, what).await?;
+pub(super) async fn delete(session: &Session, key: &ObjectKey, what: &str) -> Written {
+    write(session, Request::Delete { uid: None }, key, what).await?;
     let finalizers = async || {
-        let found = session.get::<ConfigMap>(path).await?.unwrap_or_default().metadata;
+        let found = session.get::<ConfigMap>(key).await?.unwrap_or_default().metadata;
         let is_held = found.deletion_timestamp.is_some();
-        Ok::<_, HostError>(is_held.then_some(found.finalizers))
+        Ok::<_, HostError>(is_held.then_some(found.finalizers.unwrap_or_default()))
     };
     match poll(FINALIZER_LIMIT, PAUSE, finalizers, |it| !matches!(it, Ok(Some(_)))).await? {
         None => Ok(()),
@@ -151,5 +152,5 @@ pub(super) async fn delete(session: &Session, path: &str, what: &str) -> Written
 
 /// Deletes a Node object.
 pub(super) async fn delete_node(session: &Session, name: &str) -> Written {
-    delete(session, &format!("{NODES}/{name}"), &format!("delete the Node object of {name}")).await
+    delete(session, &Node::key(name), &format!("delete the Node object of {name}")).await
 }

@@ -276,12 +276,20 @@ fn apis() -> Vec<String> {
     ];
     let call = || s("read the Lease of kube-scheduler");
     let forbidden = K::Status {
+        causes: Vec::new(),
         call: call(),
         status: reqwest::StatusCode::FORBIDDEN,
         reported: s("User \"x\" cannot get resource \"leases\""),
     };
-    let kubernetes =
-        [K::Open(O::Tls(broken())), forbidden, K::Broken(call(), broken().into()), K::Late(call())];
+    let pods = planner::kubernetes::all_pods().requests();
+    let unsendable = pods.get_subresource("status", "a/b").unwrap_err();
+    let kubernetes = [
+        K::Open(O::Tls(broken())),
+        forbidden,
+        K::Broken(call(), broken().into()),
+        K::Late(call()),
+        K::Invalid(unsendable),
+    ];
     let groups = api::Binding::administrators("system:masters").err();
     [errors(etcd), errors(kubernetes), errors(groups)].concat()
 }

@@ -163,7 +163,7 @@ fn failed_applies() -> Vec<Diagnostic> {
         "a, b: its API server is not ready",
     ));
     let mut pod = planner::kubernetes::Pod::default();
-    (pod.metadata.namespace, pod.metadata.name) = (s("shop"), s("web-1"));
+    (pod.metadata.namespace, pod.metadata.name) = (Some(s("shop")), Some(s("web-1")));
     let budget = "Cannot evict pod as it would violate the pod's disruption budget. The disruption budget web needs 2 healthy pods and has 2 currently";
     let refusals = [(pod.title(), s(budget))].into();
     let blockers = [

@@ -244,6 +244,6 @@ fn was_not_begun(error: &CallError) -> bool {
             let is_goodbye = chain(&**source).contains("not a result of an error");
             is_goodbye || source.downcast_ref::<hyper::Error>().is_some_and(is_unsent)
         }
-        CallError::Open(_) | CallError::Late(_) => false,
+        CallError::Open(_) | CallError::Late(_) | CallError::Invalid(_) => false,
     }
 }

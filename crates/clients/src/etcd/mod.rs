@@ -108,6 +108,17 @@ impl CallError {
         }
     }
 
+    /// Returns etcd's message if it has rejected a membership change that can succeed a few seconds later. Lasting errors have the
+    /// same codes (api/v3rpc/rpctypes/error.go).
+    pub fn too_early(&self) -> Option<&str> {
+        const TEXTS: [&str; 2] = [
+            "etcdserver: unhealthy cluster",
+            "etcdserver: can only promote a learner member which is in sync with leader",
+        ];
+        let Self::Status { status, .. } = self else { return None };
+        Some(status.message()).filter(|it| TEXTS.contains(it))
+    }
+
     /// Returns the text of an error for which etcd has no gRPC code, such as a failed write to its disk.
     pub fn internal_error(&self) -> Option<&str> {
         let Self::Status { status, .. } = self else { return None };

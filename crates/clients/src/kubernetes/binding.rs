@@ -1,42 +1,95 @@
 //! `ClusterRoleBinding` objects that grant a cluster role to a group or a user, and the role of the administrators.
 
-use serde_json::{Value as Json, json};
+use async_recursion::async_recursion as boxed;
+use formats::kubernetes::{Collection, ObjectKey};
+use http::StatusCode;
+use k8s_openapi::Resource as _;
+use k8s_openapi::api::rbac::v1::{
+    self as rbac, ClusterRole, ClusterRoleBinding, PolicyRule, RoleRef,
+};
+use kube_client::ResourceExt as _;
+use serde_json::json;
 
+use super::objects::named;
 use super::{Api, CallError, Request};
 
-const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
+const ADMIN_ROLE: &str = "cluster-admin";
 
 impl Api {
+    /// Returns true if the binding exists. A 403 response counts as absent, because it shows that the binding does not apply to this
+    /// client.
+    ///
+    /// # Errors
+    /// The request fails, or the response status is not 200, 403 or 404.
+    #[boxed]
+    pub async fn has(&self, binding: &Binding) -> Result<bool, CallError> {
+        match self.request(Request::Get, &binding.key()).await {
+            Err(error) if error.status() == Some(403) => Ok(false),
+            answer => answer,
+        }
+    }
+
+    /// Creates the binding, or adds the subject to an existing binding. Returns false if nothing had to change.
+    ///
+    /// # Errors
+    /// A request fails, or the existing binding grants a different role.
+    #[boxed]
+    pub async fn bind(&self, binding: &Binding) -> Result<bool, CallError> {
+        let (key, call) =
+            (binding.key(), format!("create the ClusterRoleBinding {}", binding.name));
+        let send = async |request: Request<'_>| {
+            Ok::<_, CallError>(self.send(request.build(&key)).await?.called(&call))
+        };
+        let created = send(Request::Create(&json!(binding.object()))).await?;
+        if created.status != StatusCode::CONFLICT {
+            return created.accepted().map(|_| true);
+        }
+        let existing: ClusterRoleBinding = send(Request::Get).await?.parse()?;
+        if existing.role_ref.name != binding.role {
+            let reported =
+                "the existing binding grants a different role: delete it, and apply again"
+                    .to_owned();
+            let status = StatusCode::CONFLICT;
+            return Err(CallError::Status { call, status, reported, causes: Vec::new() });
+        }
+        let (own, mut subjects) = (binding.subject(), existing.subjects.unwrap_or_default());
+        if subjects.iter().any(|it| it.kind == own.kind && it.name == own.name) {
+            return Ok(false);
+        }
+        subjects.push(own);
+        let version = existing.metadata.resource_version;
+        let patch = json!({ "metadata": { "resourceVersion": version }, "subjects": subjects });
+        send(Request::Patch(&patch)).await?.accepted().map(|_| true)
+    }
+
     /// Restores the ClusterRole `cluster-admin` if it was deleted or has lost rules. Kubernetes does that too, but only when an API server
     /// starts. Returns false if nothing had to change.
     ///
     /// # Errors
     /// A request fails.
     pub async fn restore_admin_role(&self) -> Result<bool, CallError> {
-        let path = format!("{ROLES}/cluster-admin");
+        let key = Collection::all::<ClusterRole>().object(ADMIN_ROLE);
+        let all = || Some(vec!["*".to_owned()]);
+        let any_verb = PolicyRule { verbs: vec!["*".to_owned()], ..PolicyRule::default() };
         let rules = [
-            json!({"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}),
-            json!({"nonResourceURLs": ["*"], "verbs": ["*"]}),
+            PolicyRule { api_groups: all(), resources: all(), ..any_verb.clone() },
+            PolicyRule { non_resource_urls: all(), ..any_verb },
         ];
-        let found = self.request(Request::Get, &path).await?.unwrap_or_default();
+        let found: ClusterRole = self.get(&key).await?.unwrap_or_default();
         let autoupdate = "rbac.authorization.kubernetes.io/autoupdate";
-        // With this annotation, the user has taken charge of the role.
-        if found["metadata"]["annotations"][autoupdate] == "false"
-            || found["rules"].as_array().is_some_and(|all| rules.iter().all(|it| all.contains(it)))
-        {
+        let is_left_to_user = found.annotations().get(autoupdate).is_some_and(|it| it == "false");
+        let is_whole = found.rules.is_some_and(|all| rules.iter().all(|it| all.contains(it)));
+        if is_left_to_user || is_whole {
             return Ok(false);
         }
-        let role = json!({
-            "apiVersion": "rbac.authorization.k8s.io/v1",
-            "kind": "ClusterRole",
-            "metadata": {
-                "name": "cluster-admin",
-                "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"},
-                "annotations": {autoupdate: "true"},
-            },
-            "rules": rules,
-        });
-        self.request(Request::Apply(&role), &path).await.map(|_| true)
+        let mut role = ClusterRole {
+            metadata: named(ADMIN_ROLE),
+            rules: Some(rules.into()),
+            aggregation_rule: None,
+        };
+        role.labels_mut().insert("kubernetes.io/bootstrapping".into(), "rbac-defaults".into());
+        role.annotations_mut().insert(autoupdate.into(), "true".into());
+        self.request(Request::Apply(&json!(role)), &key).await
     }
 }
 
@@ -55,17 +108,6 @@ pub struct Binding {
     role: &'static str,
 }
 
-/// The result of comparing an existing binding with the desired one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Existing {
-    /// The binding already grants the role to the subject.
-    UpToDate,
-    /// The binding lacks the subject. Holds the JSON object with the subject added.
-    LacksSubject(String),
-    /// The binding grants a different role, and Kubernetes does not allow changing a binding's role.
-    OtherRole,
-}
-
 /// An invalid subject name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -74,15 +116,12 @@ pub(super) enum Existing {
 pub struct NameError(String);
 
 impl Binding {
-    /// API path of the collection of bindings.
-    pub(super) const COLLECTION: &str = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
-
     /// Creates a binding that grants `cluster-admin` to a group.
     ///
     /// # Errors
     /// The name is malformed, or reserved by Kubernetes.
     pub fn administrators(group: &str) -> Result<Self, NameError> {
-        Self::new(Subject::Group, group, "cluster-admin")
+        Self::new(Subject::Group, group, ADMIN_ROLE)
     }
 
     /// Creates a binding that grants a user full access to the kubelet API.
@@ -111,42 +150,34 @@ impl Binding {
         &self.name
     }
 
-    pub(super) fn path(&self) -> String {
-        format!("{}/{}", Self::COLLECTION, self.name)
+    pub(super) fn key(&self) -> ObjectKey {
+        Collection::all::<ClusterRoleBinding>().object(&self.name)
     }
 
-    /// Compares this binding with the existing JSON object of the same name. Other subjects of that object are preserved.
-    pub(super) fn compare(&self, existing: &[u8]) -> Existing {
-        let [Ok(mut existing), Ok(own)] =
-            [existing, self.object().as_bytes()].map(serde_json::from_slice::<Json>)
-        else {
-            return Existing::OtherRole;
-        };
-        if existing["roleRef"]["name"] != own["roleRef"]["name"] {
-            return Existing::OtherRole;
-        }
-        let subject = &own["subjects"][0];
-        let is_it = |it: &Json| it["kind"] == subject["kind"] && it["name"] == subject["name"];
-        let mut subjects = existing["subjects"].as_array().cloned().unwrap_or_default();
-        if subjects.iter().any(is_it) {
-            return Existing::UpToDate;
-        }
-        subjects.push(subject.clone());
-        existing["subjects"] = subjects.into();
-        Existing::LacksSubject(existing.to_string())
-    }
-
-    /// Renders the binding as JSON. Validated names contain no characters that need escaping.
-    pub(super) fn object(&self) -> String {
-        let Self { subject, name, role } = self;
-        let kind = match subject {
+    fn subject(&self) -> rbac::Subject {
+        let kind = match self.subject {
             Subject::Group => "Group",
             Subject::User => "User",
         };
-        let group = "rbac.authorization.k8s.io";
-        format!(
-            r#"{{"apiVersion":"{group}/v1","kind":"ClusterRoleBinding","metadata":{{"name":"{name}"}},"roleRef":{{"apiGroup":"{group}","kind":"ClusterRole","name":"{role}"}},"subjects":[{{"apiGroup":"{group}","kind":"{kind}","name":"{name}"}}]}}"#
-        )
+        rbac::Subject {
+            api_group: Some(ClusterRole::GROUP.to_owned()),
+            kind: kind.to_owned(),
+            name: self.name.clone(),
+            namespace: None,
+        }
+    }
+
+    pub(super) fn object(&self) -> ClusterRoleBinding {
+        let role_ref = RoleRef {
+            api_group: ClusterRole::GROUP.to_owned(),
+            kind: ClusterRole::KIND.to_owned(),
+            name: self.role.to_owned(),
+        };
+        ClusterRoleBinding {
+            metadata: named(&self.name),
+            role_ref,
+            subjects: Some(vec![self.subject()]),
+        }
     }
 }
 
@@ -156,34 +187,14 @@ mod tests {
 
     #[test]
     fn names_binding_after_subject() {
+        let text = |it: &Binding| json!(it.object()).to_string();
         let binding = Binding::administrators("ha:cluster-admins").unwrap();
         let path = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/ha:cluster-admins";
-        assert_eq!(binding.path(), path);
+        assert_eq!(binding.key().to_string(), path);
         let object = r#"{"apiVersion":"rbac.authorization.k8s.io/v1","kind":"ClusterRoleBinding","metadata":{"name":"ha:cluster-admins"},"roleRef":{"apiGroup":"rbac.authorization.k8s.io","kind":"ClusterRole","name":"cluster-admin"},"subjects":[{"apiGroup":"rbac.authorization.k8s.io","kind":"Group","name":"ha:cluster-admins"}]}"#;
-        assert_eq!(binding.object(), object);
+        assert_eq!(text(&binding), object);
         let user = Binding::for_kubelet_client("kube-apiserver-kubelet-client").unwrap();
-        assert!(user.object().contains(r#""kind":"User","name":"kube-apiserver-kubelet-client""#));
-    }
-
-    #[test]
-    fn adds_only_missing_subject() {
-        let binding = Binding::administrators("ha:cluster-admins").unwrap();
-        let whole = binding.object();
-        let check = |existing: &str, expected| {
-            assert_eq!(binding.compare(existing.as_bytes()), expected, "{existing}");
-        };
-        check(&whole, Existing::UpToDate);
-        check(&whole.replace("cluster-admin\"", "view\""), Existing::OtherRole);
-        check("{}", Existing::OtherRole);
-        check("", Existing::OtherRole);
-        let other = whole.replace("\"Group\"", "\"User\"");
-        let Existing::LacksSubject(text) = binding.compare(other.as_bytes()) else {
-            panic!("{other}")
-        };
-        let object: Json = serde_json::from_str(&text).unwrap();
-        let kinds: Vec<_> =
-            object["subjects"].as_array().unwrap().iter().map(|it| &it["kind"]).collect();
-        assert_eq!(kinds, ["User", "Group"]);
+        assert!(text(&user).contains(r#""kind":"User","name":"kube-apiserver-kubelet-client""#));
     }
 
     #[test]

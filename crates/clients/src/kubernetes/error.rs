@@ -1,6 +1,7 @@
 //! The failures of requests to an API server.
 
 use http::StatusCode;
+use kube_client::core::{Status, request};
 
 use super::OpenError;
 
@@ -18,7 +19,12 @@ pub enum CallError {
         status: StatusCode,
         /// The server's error message, or the beginning of the response body.
         reported: String,
+        /// The machine-readable causes in the details of the answer, such as `NamespaceTerminating`.
+        causes: Vec<String>,
     },
+    /// The request was not sent, for example because a name has a slash.
+    #[error("cannot send the request")]
+    Invalid(#[from] request::Error),
     /// The connection broke, or the response was malformed.
     #[error("cannot {0}: the connection broke")]
     Broken(String, #[source] Box<dyn std::error::Error + Send + Sync>),
@@ -28,6 +34,30 @@ pub enum CallError {
 }
 
 impl CallError {
+    /// Converts an error of kube-rs.
+    pub(super) fn of(call: &str, error: kube_client::Error) -> Self {
+        let call = call.to_owned();
+        match error {
+            kube_client::Error::Api(it) => {
+                let status = StatusCode::from_u16(it.code);
+                Self::rejected(call, status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), *it)
+            }
+            // These two would show their cause twice.
+            kube_client::Error::HyperError(cause) => Self::Broken(call, cause.into()),
+            kube_client::Error::Service(cause) => Self::Broken(call, cause),
+            other => Self::Broken(call, other.into()),
+        }
+    }
+
+    pub(super) fn rejected(call: String, status: StatusCode, rejection: Status) -> Self {
+        let causes = rejection.details.map(|it| it.causes).unwrap_or_default();
+        // For a refused eviction, only the details name the budget.
+        let budgets = causes.iter().filter(|it| it.reason == "DisruptionBudget");
+        let reported = budgets.fold(rejection.message, |text, it| format!("{text} {}", it.message));
+        let causes = causes.into_iter().map(|it| it.reason).collect();
+        Self::Status { call, status, reported, causes }
+    }
+
     /// Returns the HTTP status, if the server responded.
     pub fn status(&self) -> Option<u16> {
         if let Self::Status { status, .. } = self { Some(status.as_u16()) } else { None }

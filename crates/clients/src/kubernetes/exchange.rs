@@ -1,17 +1,20 @@
 //! One HTTP request to an API server: its timeout, its repetition after throttling, and its response.
 
+use std::fmt;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
-use http::header::{CONTENT_TYPE, DATE, RETRY_AFTER};
-use http::{Method, StatusCode};
-use serde::Deserialize;
+use http::StatusCode;
+use http::header::{DATE, RETRY_AFTER};
+use kube_client::Client;
+use kube_client::client::Body;
+use kube_client::core::{Status, request};
+use serde::de::DeserializeOwned;
 use tokio::select;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tonic::body::Body;
-use tonic::codegen::Service as _;
+use tower::{BoxError, ServiceExt as _, service_fn};
 
-use super::{Api, CallError, objects, secrets};
+use super::{Api, CallError, Channel};
 use crate::body;
 
 /// Timeout of a request. An API server gives up a read after 60 s, and a write after 34 s.
@@ -43,58 +46,56 @@ async fn time_limit() {
     let _ = timeout(REQUEST_TIMEOUT, until_deadline).await;
 }
 
+/// A request, or the reason why kube-rs could not build it.
+pub(super) type Built = Result<http::Request<Vec<u8>>, request::Error>;
+
+/// Builds the request for a path that belongs to no object.
+pub(super) fn get(path: &str) -> Built {
+    http::Request::get(path).body(Vec::new()).map_err(request::Error::BuildRequest)
+}
+
+/// Returns the method and the path of a request.
+pub(super) fn describe(request: &http::Request<Vec<u8>>) -> String {
+    format!("{} {}", request.method(), request.uri().path())
+}
+
 /// An HTTP response of an API server.
 pub(super) struct Answer {
+    /// The request, as errors name it.
+    pub(super) call: String,
     pub(super) status: StatusCode,
     pub(super) date: Option<String>,
     pub(super) retry_after: Option<Duration>,
     pub(super) text: Vec<u8>,
 }
 
-/// The body of a rejection.
-#[derive(Deserialize)]
-struct Status {
-    message: String,
-    #[serde(default)]
-    details: Details,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Details {
-    causes: Vec<Cause>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Cause {
-    reason: String,
-    message: String,
-}
-
-impl Status {
-    /// Returns the message. For a refused eviction, only the details name the budget.
-    fn into_message(self) -> String {
-        let budgets = self.details.causes.into_iter().filter(|it| it.reason == "DisruptionBudget");
-        budgets.fold(self.message, |message, cause| format!("{message} {}", cause.message))
-    }
-}
-
 impl Api {
+    pub(super) fn over(channel: Channel) -> Self {
+        let service = service_fn(move |mut request: http::Request<Body>| {
+            let channel = channel.clone();
+            async move {
+                // HTTP/2 requires a scheme and an authority.
+                *request.uri_mut() = format!("https://kubernetes{}", request.uri()).parse()?;
+                Ok::<_, BoxError>(channel.oneshot(request.map(tonic::body::Body::new)).await?)
+            }
+        });
+        Self(Client::new(service, "default"))
+    }
+
     /// Sends a request. Repeats it while the server throttles it, and returns the last such answer if the time is up.
     #[boxed]
-    pub(super) async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<String>,
-    ) -> Result<Answer, CallError> {
-        let call = format!("{method} {path}");
+    pub(super) async fn send(&self, request: Built) -> Result<Answer, CallError> {
+        let request = request?;
+        // A disruption budget refuses an eviction with the same status. The drain decides how long to wait for the budget.
+        let may_repeat = !request.uri().path().ends_with("/eviction");
         let mut throttled = None;
         let attempts = async {
             loop {
-                let answer = self.exchange(&call, method.clone(), path, body.clone()).await?;
-                let Some(pause) = answer.pause_before_retry(path) else { return Ok(answer) };
+                let answer = self.exchange(request.clone()).await?;
+                let is_throttled = may_repeat && answer.status == StatusCode::TOO_MANY_REQUESTS;
+                let Some(pause) = answer.retry_after.filter(|_| is_throttled) else {
+                    return Ok(answer);
+                };
                 throttled = Some(answer);
                 sleep(pause).await;
             }
@@ -104,100 +105,73 @@ impl Api {
             answer = attempts => return answer,
             () = time_limit() => {}
         }
-        throttled.ok_or(CallError::Late(call))
-    }
-
-    /// Asks a health endpoint once.
-    #[boxed]
-    pub(super) async fn probe(&self, path: &str) -> Result<Answer, CallError> {
-        self.send_once(&format!("GET {path}"), Method::GET, path, None).await
+        throttled.ok_or_else(|| CallError::Late(describe(&request)))
     }
 
     /// Sends a request with the timeout of a health probe, and does not repeat it.
     #[boxed]
-    pub(super) async fn send_once(
-        &self,
-        call: &str,
-        method: Method,
-        path: &str,
-        body: Option<String>,
-    ) -> Result<Answer, CallError> {
-        let answer = timeout(PROBE_TIMEOUT, self.exchange(call, method, path, body)).await;
-        answer.unwrap_or_else(|_| Err(CallError::Late(call.to_owned())))
+    pub(super) async fn probe(&self, request: Built) -> Result<Answer, CallError> {
+        let request = request?;
+        let call = describe(&request);
+        timeout(PROBE_TIMEOUT, self.exchange(request)).await.unwrap_or(Err(CallError::Late(call)))
     }
 
-    async fn exchange(
-        &self,
-        call: &str,
-        method: Method,
-        path: &str,
-        body: Option<String>,
-    ) -> Result<Answer, CallError> {
-        Answer::read(call, self.begin(call, method, path, body).await?).await
-    }
-
-    /// Sends a request, and returns the response before its body has arrived.
-    pub(super) async fn begin(
-        &self,
-        call: &str,
-        method: Method,
-        path: &str,
-        body: Option<String>,
-    ) -> Result<http::Response<hyper::body::Incoming>, CallError> {
-        let broken =
-            |err: Box<dyn std::error::Error + Send + Sync>| CallError::Broken(call.to_owned(), err);
-        let media = if path.ends_with(objects::APPLY) {
-            "application/apply-patch+yaml"
-        } else if method == Method::PATCH {
-            "application/merge-patch+json"
-        } else {
-            "application/json"
+    async fn exchange(&self, request: http::Request<Vec<u8>>) -> Result<Answer, CallError> {
+        let call = describe(&request);
+        let response = self.0.send(request.map(Body::from)).await;
+        let (head, body) = response.map_err(|it| CallError::of(&call, it))?.into_parts();
+        let header = |name| head.headers.get(name)?.to_str().ok();
+        let seconds = header(RETRY_AFTER).and_then(|it| it.parse::<u64>().ok());
+        let Some(text) = body::whole(body, MAX_RESPONSE_BYTES).await else {
+            let cause = "the response body is incomplete or too large";
+            return Err(CallError::Broken(call, cause.into()));
         };
-        let request = http::Request::builder()
-            .method(method)
-            .uri(format!("https://kubernetes{path}"))
-            .header(CONTENT_TYPE, media)
-            .header(http::header::ACCEPT, secrets::accepted(path))
-            .body(body.map_or_else(Body::empty, Body::new))
-            .map_err(|err| broken(Box::new(err)))?;
-        let mut channel = self.0.clone();
-        std::future::poll_fn(|it| channel.poll_ready(it))
-            .await
-            .map_err(|err| broken(Box::new(err)))?;
-        channel.call(request).await.map_err(|err| broken(Box::new(err)))
+        Ok(Answer {
+            call,
+            status: head.status,
+            date: header(DATE).map(str::to_owned),
+            retry_after: seconds.map(|it| Duration::from_secs(it.max(1))),
+            text,
+        })
+    }
+}
+
+impl fmt::Debug for Api {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Api")
     }
 }
 
 impl Answer {
-    pub(super) async fn read(
-        call: &str,
-        response: http::Response<hyper::body::Incoming>,
-    ) -> Result<Self, CallError> {
-        let status = response.status();
-        let header = |name| response.headers().get(name)?.to_str().ok();
-        let date = header(DATE).map(str::to_owned);
-        let seconds = header(RETRY_AFTER).and_then(|it| it.parse::<u64>().ok());
-        let retry_after = seconds.map(|it| Duration::from_secs(it.max(1)));
-        let text = body::whole(response.into_body(), MAX_RESPONSE_BYTES).await;
-        let incomplete = "the response body is incomplete or too large";
-        let text = text.ok_or_else(|| CallError::Broken(call.to_owned(), incomplete.into()))?;
-        Ok(Self { status, date, retry_after, text })
+    /// Names the request in errors, by a phrase in the imperative.
+    pub(super) fn called(self, call: impl Into<String>) -> Self {
+        Self { call: call.into(), ..self }
     }
 
-    /// Returns the pause after which a throttled request is sent again.
-    fn pause_before_retry(&self, path: &str) -> Option<Duration> {
-        // A disruption budget refuses an eviction with the same status. The drain decides how long to wait for the budget.
-        if self.status != StatusCode::TOO_MANY_REQUESTS || path.ends_with("/eviction") {
-            return None;
+    /// Turns a rejection into an error.
+    pub(super) fn accepted(self) -> Result<Self, CallError> {
+        if self.status.is_success() {
+            return Ok(self);
         }
-        self.retry_after
+        let parsed = serde_json::from_slice::<Status>(&self.text).ok();
+        let rejection = parsed.filter(|it| !it.message.is_empty()).unwrap_or_else(|| {
+            let text = String::from_utf8_lossy(&self.text);
+            Status { message: text.trim().chars().take(MAX_QUOTED).collect(), ..Status::default() }
+        });
+        Err(CallError::rejected(self.call, self.status, rejection))
     }
 
-    pub(super) fn into_error(self, call: String) -> CallError {
-        let reported = match serde_json::from_slice::<Status>(&self.text) {
-            Ok(rejection) => rejection.into_message(),
-            Err(_) => String::from_utf8_lossy(&self.text).trim().chars().take(MAX_QUOTED).collect(),
-        };
-        CallError::Status { call, status: self.status, reported }
+    /// Reads the body of an accepted request. `Client::request` would log a body that it cannot parse, which may be a Secret.
+    pub(super) fn parse<T: DeserializeOwned>(self) -> Result<T, CallError> {
+        let Self { call, status, text, .. } = self.accepted()?;
+        serde_json::from_slice(&text).map_err(|error| {
+            let reported = format!("cannot parse the response: {error}");
+            CallError::Status { call, status, reported, causes: Vec::new() }
+        })
+    }
+
+    /// Reads the body like [`Self::parse`]. Returns `None` if the object does not exist.
+    pub(super) fn parse_found<T: DeserializeOwned>(self) -> Result<Option<T>, CallError> {
+        if self.status == StatusCode::NOT_FOUND { Ok(None) } else { self.parse().map(Some) }
     }
 }

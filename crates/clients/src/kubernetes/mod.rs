@@ -1,8 +1,9 @@
-//! A minimal Kubernetes API client for managing a control plane and its nodes: one connection to one API server, over any stream.
+//! The client of a control plane and its nodes: kube-rs on one connection to one API server, over any stream (ADR 0016).
 //!
 //! Only a throttled request is repeated here. If a response is lost, the next observation shows whether the request took effect.
 
 mod binding;
+mod dry_run;
 mod error;
 mod exchange;
 #[cfg(any(test, feature = "testing"))]
@@ -17,16 +18,19 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
-use http::{Method, StatusCode};
+use http::StatusCode;
+use k8s_openapi::apimachinery::pkg::version::Info;
+pub use kube_client::api::ListParams;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-use self::binding::Existing;
 pub use self::binding::{Binding, NameError, Subject};
 pub use self::error::{CallError, is_blocked_write, names_admission};
 pub use self::exchange::with_deadline;
-use self::exchange::{Answer, MAX_RESPONSE_BYTES, PROBE_TIMEOUT};
-pub use self::lease::{Lease, LeaseWatch, controller_address, controller_port, holder_host};
+use self::exchange::{MAX_RESPONSE_BYTES, PROBE_TIMEOUT, get};
+pub use self::lease::{
+    Lease, LeaseWatch, controller_address, controller_port, holder_host, lease_key,
+};
 pub use self::objects::Request;
 pub use self::secrets::SecretList;
 pub use super::etcd::{Channel, Credentials, OpenError};
@@ -35,8 +39,8 @@ pub use super::etcd::{Channel, Credentials, OpenError};
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to one API server.
-#[derive(Clone, Debug)]
-pub struct Api(Channel);
+#[derive(Clone)]
+pub struct Api(kube_client::Client);
 
 impl Api {
     /// Opens a connection over `stream`, and verifies that the server's certificate is valid for `address`.
@@ -49,7 +53,7 @@ impl Api {
         credentials: &Credentials,
     ) -> Result<Self, CallError> {
         let opened = timeout(OPEN_TIMEOUT, Channel::open(stream, address, credentials)).await;
-        Ok(Self(opened.map_err(|_| CallError::Late("connect".to_owned()))??))
+        Ok(Self::over(opened.map_err(|_| CallError::Late("connect".to_owned()))??))
     }
 
     /// Checks the server as a load balancer does: on a new connection without a client certificate, it must have a certificate of
@@ -67,13 +71,8 @@ impl Api {
         let opened =
             timeout(OPEN_TIMEOUT, Channel::open_as(stream, name, &Credentials::trusting(ca)?))
                 .await;
-        let api = Self(opened.map_err(|_| CallError::Late("connect".to_owned()))??);
-        let answer = api.probe(path).await?;
-        if answer.status == StatusCode::OK {
-            Ok(())
-        } else {
-            Err(answer.into_error(format!("GET {path}")))
-        }
+        let api = Self::over(opened.map_err(|_| CallError::Late("connect".to_owned()))??);
+        api.probe(get(path)).await?.accepted().map(drop)
     }
 
     /// Returns true if the server's `/readyz` reports success.
@@ -92,7 +91,7 @@ impl Api {
     /// The server does not answer.
     #[boxed]
     pub async fn failed_checks(&self, path: &str) -> Result<Option<Vec<String>>, CallError> {
-        let answer = self.probe(path).await?;
+        let answer = self.probe(get(path)).await?;
         Ok((answer.status != StatusCode::OK).then(|| failed_checks(&answer.text)))
     }
 
@@ -114,7 +113,7 @@ impl Api {
     /// that works, and 500 or nothing if it does not. Its `/healthz` succeeds in both cases.
     #[boxed]
     pub async fn reaches_api_server(&self) -> bool {
-        let answer = timeout(OPEN_TIMEOUT, self.probe("/metrics/slis")).await;
+        let answer = timeout(OPEN_TIMEOUT, self.probe(get("/metrics/slis"))).await;
         matches!(answer, Ok(Ok(it)) if !it.status.is_server_error())
     }
 
@@ -125,37 +124,13 @@ impl Api {
     /// The server does not answer.
     #[boxed]
     pub async fn is_ready_or_refuses(&self) -> Result<bool, CallError> {
-        Ok(!self.probe("/readyz").await?.status.is_server_error())
-    }
-
-    /// Sends a write through authentication, authorization, the admission plugins and the connection to etcd, without storing it.
-    /// Kubernetes lets no webhook or policy see the bindings of policies, so nothing inside the cluster can refuse this write.
-    ///
-    /// # Errors
-    /// The server rejects the write or does not answer. A server that throttles it answers with status 429 after a quarter of the
-    /// timeout in the request, so a timeout shows that the write itself hangs.
-    #[boxed]
-    pub async fn try_write(&self) -> Result<(), CallError> {
-        const CALL: &str = "make a test write";
-        let binding = serde_json::json!({
-            "apiVersion": "admissionregistration.k8s.io/v1",
-            "kind": "ValidatingAdmissionPolicyBinding",
-            "metadata": {"generateName": "ha-trial-"},
-            "spec": {"policyName": "ha-trial", "validationActions": ["Audit"]},
-        });
-        let path = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings?dryRun=All&timeout=8s";
-        let answer = self.send_once(CALL, Method::POST, path, Some(binding.to_string())).await?;
-        // `--runtime-config` can turn this resource off.
-        if answer.status.is_success() || answer.status == StatusCode::NOT_FOUND {
-            return Ok(());
-        }
-        Err(answer.into_error(CALL.to_owned()))
+        Ok(!self.probe(get("/readyz")).await?.status.is_server_error())
     }
 
     /// Returns true if a controller manager leads and has started all its controllers. It then adds a health check for each.
     #[boxed]
     pub async fn runs_controllers(&self) -> bool {
-        let Ok(answer) = self.probe("/healthz?verbose").await else { return false };
+        let Ok(answer) = self.probe(get("/healthz?verbose")).await else { return false };
         let text = String::from_utf8_lossy(&answer.text);
         text.lines().any(|line| line.starts_with("[+]") && line.contains("controller"))
     }
@@ -166,18 +141,8 @@ impl Api {
     /// The request fails, or the response has no version.
     #[boxed]
     pub async fn version(&self) -> Result<String, CallError> {
-        #[derive(serde::Deserialize)]
-        #[serde(rename_all = "camelCase")]
-        struct Info {
-            git_version: String,
-        }
-        let call = || "read the API server's version".to_owned();
-        let answer = self.send(Method::GET, "/version", None).await?;
-        if answer.status != StatusCode::OK {
-            return Err(answer.into_error(call()));
-        }
-        let info: Info = serde_json::from_slice(&answer.text)
-            .map_err(|err| CallError::Broken(call(), err.into()))?;
+        let answer = self.send(get("/version")).await?;
+        let info: Info = answer.called("read the API server's version").parse()?;
         Ok(info.git_version.trim_start_matches('v').to_owned())
     }
 
@@ -187,62 +152,10 @@ impl Api {
     /// The request fails or is rejected.
     #[boxed]
     pub async fn metric(&self, name: &str) -> Result<Vec<String>, CallError> {
-        let answer = self.send(Method::GET, "/metrics", None).await?;
-        if answer.status != StatusCode::OK {
-            return Err(answer.into_error("read the API server's metrics".to_owned()));
-        }
+        let answer = self.send(get("/metrics")).await?;
+        let answer = answer.called("read the API server's metrics").accepted()?;
         let text = String::from_utf8_lossy(&answer.text);
         Ok(text.lines().filter(|it| it.starts_with(name)).map(str::to_owned).collect())
-    }
-
-    /// Returns true if the binding exists. A 403 response counts as absent, because it shows that the binding does not apply to this
-    /// client.
-    ///
-    /// # Errors
-    /// The request fails, or the response status is not 200, 403 or 404.
-    #[boxed]
-    pub async fn has(&self, binding: &Binding) -> Result<bool, CallError> {
-        let call = format!("read the ClusterRoleBinding {}", binding.name());
-        let answer = self.send(Method::GET, &binding.path(), None).await?;
-        match answer.status {
-            StatusCode::OK => Ok(true),
-            StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => Ok(false),
-            _ => Err(answer.into_error(call)),
-        }
-    }
-
-    /// Creates the binding, or adds the subject to an existing binding. Returns false if nothing had to change.
-    ///
-    /// # Errors
-    /// A request fails, or the existing binding grants a different role.
-    #[boxed]
-    pub async fn bind(&self, binding: &Binding) -> Result<bool, CallError> {
-        let call = || format!("create the ClusterRoleBinding {}", binding.name());
-        let body = Some(binding.object());
-        let answer = self.send(Method::POST, Binding::COLLECTION, body).await?;
-        match answer.status {
-            StatusCode::CREATED => return Ok(true),
-            StatusCode::CONFLICT => {}
-            _ => return Err(answer.into_error(call())),
-        }
-        let existing = self.send(Method::GET, &binding.path(), None).await?;
-        if existing.status != StatusCode::OK {
-            return Err(existing.into_error(call()));
-        }
-        match binding.compare(&existing.text) {
-            Existing::UpToDate => Ok(false),
-            Existing::LacksSubject(object) => {
-                let answer = self.send(Method::PUT, &binding.path(), Some(object)).await?;
-                let is_done = answer.status == StatusCode::OK;
-                if is_done { Ok(true) } else { Err(answer.into_error(call())) }
-            }
-            Existing::OtherRole => {
-                let reported =
-                    "the existing binding grants a different role: delete it, and apply again"
-                        .to_owned();
-                Err(CallError::Status { call: call(), status: StatusCode::CONFLICT, reported })
-            }
-        }
     }
 }
 

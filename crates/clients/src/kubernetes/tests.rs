@@ -4,10 +4,12 @@
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 
+use formats::kubernetes::{Collection, ObjectKey};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use k8s_openapi::api::core::v1::Pod;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
@@ -21,6 +23,10 @@ use crate::tls::backend;
 
 /// Method, path and body of each request.
 type Asked = Arc<Mutex<Vec<String>>>;
+
+fn pod() -> ObjectKey {
+    Collection::within::<Pod>("shop").object("web")
+}
 
 /// Connects to a fake API server that responds to every request with this status and body.
 async fn api(status: u16, text: &'static str) -> (Api, Asked) {
@@ -102,23 +108,24 @@ async fn creates_binding_once() {
     let binding = Binding::administrators("ha:cluster-admins").unwrap();
     let (made, asked) = api(201, "{}").await;
     assert!(made.bind(&binding).await.unwrap());
-    let line = format!("POST {} {}", Binding::COLLECTION, binding.object());
+    let whole = serde_json::json!(binding.object()).to_string();
+    let line = format!("POST /apis/rbac.authorization.k8s.io/v1/clusterrolebindings {whole}");
     assert_eq!(*asked.lock().unwrap(), [line]);
-    let there = binding.object();
-    let conflict = move |method: &http::Method| match *method {
-        http::Method::POST => (409, "{}".to_owned()),
-        _ => (200, there.clone()),
+    let with_existing = |existing: String| {
+        api_that(move |method| match *method {
+            http::Method::POST => (409, "{}".to_owned()),
+            _ => (200, existing.clone()),
+        })
     };
-    assert!(!api_that(conflict).await.0.bind(&binding).await.unwrap());
+    assert!(!with_existing(whole.clone()).await.0.bind(&binding).await.unwrap());
     // An administrator has removed the group from the binding.
-    let there = binding.object().replace("\"Group\"", "\"User\"");
-    let conflict = move |method: &http::Method| match *method {
-        http::Method::POST => (409, "{}".to_owned()),
-        _ => (200, there.clone()),
-    };
-    let (edited, asked) = api_that(conflict).await;
+    let (edited, asked) = with_existing(whole.replace("\"Group\"", "\"User\"")).await;
     assert!(edited.bind(&binding).await.unwrap());
-    assert!(asked.lock().unwrap()[2].starts_with(&format!("PUT {}", binding.path())));
+    let patch = asked.lock().unwrap()[2].clone();
+    assert!(patch.starts_with(&format!("PATCH {}", binding.key())), "{patch}");
+    assert!(patch.contains("\"User\"") && patch.contains("\"Group\""), "{patch}");
+    let (other, _) = with_existing(whole.replace("cluster-admin\"", "view\"")).await;
+    assert!(other.bind(&binding).await.unwrap_err().to_string().contains("a different role"));
     let refused = api(403, "{\"message\":\"no\"}").await.0.bind(&binding).await.unwrap_err();
     let expected = "cannot create the ClusterRoleBinding ha:cluster-admins: 403 Forbidden: no";
     assert_eq!(refused.to_string(), expected);
@@ -130,7 +137,7 @@ async fn refuses_binding_without_access() {
     for (status, expected) in [(200, true), (404, false), (403, false)] {
         let (api, asked) = api(status, "{}").await;
         assert_eq!(api.has(&binding).await.unwrap(), expected);
-        assert_eq!(*asked.lock().unwrap(), [format!("GET {}", binding.path())]);
+        assert_eq!(*asked.lock().unwrap(), [format!("GET {}", binding.key())]);
     }
     assert!(api(500, "").await.0.has(&binding).await.is_err());
 }
@@ -145,7 +152,9 @@ async fn reads_leader_lease() {
     let path = "GET /apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-scheduler";
     assert_eq!(*asked.lock().unwrap(), [path]);
     assert_eq!(api(404, "{}").await.0.lease("kube-scheduler").await.unwrap(), None);
-    assert!(api(200, "{}").await.0.lease("kube-scheduler").await.is_err());
+    for text in [r#"{"kind":"Pod"}"#, r#"{"spec":{"renewTime":"yesterday"}}"#] {
+        assert!(api(200, text).await.0.lease("kube-scheduler").await.is_err(), "{text}");
+    }
 }
 
 #[tokio::test]
@@ -173,9 +182,9 @@ async fn lists_every_page() {
     ]);
     let (server, _) =
         api_that(move |_| (200, pages.lock().unwrap().pop().unwrap().to_owned())).await;
-    assert_eq!(server.list::<u8>("/numbers", "").await.unwrap(), [1, 2, 3]);
+    assert_eq!(server.list::<u8>(&pod().collection, "").await.unwrap(), [1, 2, 3]);
     let error =
-        api(200, r#"{"items":["x"]}"#).await.0.list::<u8>("/numbers", "").await.unwrap_err();
+        api(200, r#"{"items":["x"]}"#).await.0.list::<u8>(&pod().collection, "").await.unwrap_err();
     assert!(error.to_string().contains("cannot parse the response"), "{error}");
 }
 
@@ -183,7 +192,7 @@ async fn lists_every_page() {
 async fn returns_status_and_message_of_rejection() {
     let status = r#"{"kind":"Status","status":"Failure","message":"two budgets","code":500}"#;
     for (code, body, message) in [(500, status, "two budgets"), (403, "denied", "denied")] {
-        let error = api(code, body).await.0.request(Request::Get, "/x").await.unwrap_err();
+        let error = api(code, body).await.0.request(Request::Get, &pod()).await.unwrap_err();
         assert_eq!(error.status(), Some(code));
         assert!(matches!(error, CallError::Status { reported, .. } if reported == message));
     }
@@ -193,7 +202,7 @@ async fn returns_status_and_message_of_rejection() {
 async fn waits_for_answer_of_slow_server_but_not_for_its_probes() {
     let answer = |_: &http::Method| (500, r#"{"message":"failed calling webhook"}"#.to_owned());
     let (api, _) = slow_api(Duration::from_mins(1), answer).await;
-    let error = api.request(Request::Get, "/x").await.unwrap_err();
+    let error = api.request(Request::Get, &pod()).await.unwrap_err();
     assert_eq!(error.refusal(), Some("failed calling webhook"));
     assert!(matches!(api.is_ready().await, Err(CallError::Late(_))));
 }
@@ -204,7 +213,7 @@ async fn ends_request_at_deadline() {
     for (left, expected) in [(0, 10), (30, 30), (600, 65)] {
         let began = Instant::now();
         let deadline = began + Duration::from_secs(left);
-        let answer = with_deadline(deadline, api.request(Request::Get, "/x")).await;
+        let answer = with_deadline(deadline, api.request(Request::Get, &pod())).await;
         assert!(matches!(answer, Err(CallError::Late(_))));
         assert_eq!(began.elapsed().as_secs(), expected);
     }
@@ -215,15 +224,15 @@ async fn repeats_throttled_request() {
     let statuses = Mutex::new(vec![200, 429, 429]);
     let (busy, asked) =
         api_that(move |_| (statuses.lock().unwrap().pop().unwrap(), "{}".to_owned())).await;
-    assert!(busy.request(Request::Get, "/x").await.unwrap().is_some());
+    assert!(busy.request(Request::Get, &pod()).await.unwrap());
     assert_eq!(asked.lock().unwrap().len(), 3);
 
     let (flooded, asked) = api(429, "Too many requests").await;
-    assert_eq!(flooded.request(Request::Get, "/x").await.unwrap_err().status(), Some(429));
+    assert_eq!(flooded.request(Request::Get, &pod()).await.unwrap_err().status(), Some(429));
     assert_eq!(asked.lock().unwrap().len(), 33, "one request every 2 s");
 
     let (budget, asked) = api(429, "Cannot evict pod").await;
-    assert!(budget.request(Request::Get, "/pods/x/eviction").await.is_err());
+    assert!(budget.request(Request::Evict { uid: None }, &pod()).await.is_err());
     assert_eq!(asked.lock().unwrap().len(), 1);
 }
 
@@ -241,7 +250,7 @@ async fn tells_refusal_from_passing_failure() {
         (500, "etcdserver: leader changed", false),
     ];
     for (status, text, is_refusal) in cases {
-        let error = api(status, text).await.0.request(Request::Get, "/x").await.unwrap_err();
+        let error = api(status, text).await.0.request(Request::Get, &pod()).await.unwrap_err();
         assert_eq!(error.refusal().is_some(), is_refusal, "{text}");
     }
 }

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use clients::kubernetes::{Api, CallError, Credentials, Request};
+use formats::kubernetes::{Collection, ObjectKey};
 use host::{HostError, HostName};
 use planner::control_plane::{Version, parse_minor};
 use planner::health::CommonCause;
 use planner::kubernetes::Status;
 use planner::node_pool::ClusterSettings;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use tokio::sync::{Mutex, OnceCell};
 
 use crate::drivers::control_plane::{ADMINISTRATORS, Access, KIND, issue};
@@ -75,44 +75,47 @@ impl Session {
         Ok((settings, applied.renews_certificates()))
     }
 
-    /// Sends a request, and returns `None` if the object does not exist. [`Self::explain`] converts the error.
+    /// Sends a request, and returns false if the object does not exist. [`Self::explain`] converts the error.
     pub(crate) async fn try_request(
         &self,
         request: Request<'_>,
-        path: &str,
-    ) -> Result<Option<Value>, CallError> {
-        self.call(|api| async move { api.request(request, path).await }).await
+        key: &ObjectKey,
+    ) -> Result<bool, CallError> {
+        self.call(|api| async move { api.request(request, key).await }).await
     }
 
     /// Sends a request and returns the server's answer, even if it is a rejection. Fails only if no API server answers.
     pub(crate) async fn status_of(
         &self,
         request: Request<'_>,
-        path: &str,
+        key: &ObjectKey,
     ) -> Result<Status, HostError> {
-        let (code, message) = match self.try_request(request, path).await {
-            Ok(Some(_)) => (200, String::new()),
-            Ok(None) => (404, String::new()),
-            Err(CallError::Status { status, reported, .. }) => (status.as_u16(), reported),
-            Err(error) => return Err(self.explain(error)),
-        };
-        Ok(Status { code, message })
+        match self.try_request(request, key).await {
+            Ok(exists) => {
+                let code = if exists { 200 } else { 404 };
+                Ok(Status { code, message: String::new(), causes: Vec::new() })
+            }
+            Err(CallError::Status { status, reported, causes, .. }) => {
+                Ok(Status { code: status.as_u16(), message: reported, causes })
+            }
+            Err(error) => Err(self.explain(error)),
+        }
     }
 
     /// Reads an object. Returns `None` if it does not exist.
     pub(crate) async fn get<T: DeserializeOwned>(
         &self,
-        path: &str,
+        key: &ObjectKey,
     ) -> Result<Option<T>, HostError> {
-        self.call(|api| async move { api.get(path).await }).await.map_err(|it| self.explain(it))
+        self.call(|api| async move { api.get(key).await }).await.map_err(|it| self.explain(it))
     }
 
-    pub(crate) async fn list<T: DeserializeOwned>(
+    pub(crate) async fn list<T: Clone + DeserializeOwned>(
         &self,
-        path: &str,
+        collection: &Collection,
         selector: &str,
     ) -> Result<Vec<T>, HostError> {
-        self.call(|api| async move { api.list(path, selector).await })
+        self.call(|api| async move { api.list(collection, selector).await })
             .await
             .map_err(|it| self.explain(it))
     }
@@ -123,7 +126,7 @@ impl Session {
                 self.failed(&call, reported)
             }
             // A conflict or a server error may pass, so the step is retried.
-            (_, CallError::Status { call, status, reported }) => {
+            (_, CallError::Status { call, status, reported, .. }) => {
                 let source = format!("{status}: {reported}").into();
                 HostError::Interrupted { host: self.called.clone(), call, source }
             }

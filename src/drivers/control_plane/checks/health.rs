@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use planner::control_plane::Component;
-use planner::extensions::{EXTENSIONS, Extension};
+use planner::extensions::Extension;
 use planner::health::{Advisory, Expiring, Fault, Health, Problem};
 use planner::host::Placement;
 use planner::name::{ClusterName, Name};
@@ -125,7 +125,9 @@ pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> (Healt
 async fn unreached_extensions(nodes: &[(&Name, &Node)]) -> Option<Advisory> {
     let cut_off = || nodes.iter().filter(|(_, node)| !node.reaches_pods);
     let api = cut_off().find_map(|(_, node)| node.api.as_ref())?;
-    let lists = try_join_all(EXTENSIONS.map(|path| api.list::<Extension>(path, ""))).await.ok()?;
+    let collections = Extension::collections();
+    let lists = collections.iter().map(|it| api.list::<Extension>(it, ""));
+    let lists = try_join_all(lists).await.ok()?;
     let in_services = lists.iter().flatten().filter(|it| it.is_in_service());
     let extensions: Vec<_> = in_services.map(ToString::to_string).collect();
     if extensions.is_empty() {

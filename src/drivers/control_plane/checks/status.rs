@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clients::kubernetes::Api;
 use host::HostError;
 use planner::health::Unusable;
+use planner::kubernetes::{ConfigMap, all_nodes, all_pods};
 use planner::node_pool::objects::ca_users::CaCopies;
 use planner::pki::rotation::issuers;
 use time::OffsetDateTime;
@@ -57,13 +58,13 @@ pub async fn previous_ca_users(fleet: &Fleet, access: &Access) -> Option<Vec<Str
             let at = access.nodes.get(&key)?;
             let stream = host.forward(&at.to_string()).await.ok()?;
             let api = Api::open(stream, at.ip(), credentials).await.ok()?;
-            let (path, selector) = CaCopies::ROOTS;
+            let (collection, selector) = CaCopies::selection();
             let copies = CaCopies {
-                kube_proxy: api.get(CaCopies::KUBE_PROXY).await.ok()?,
-                roots: api.list(path, selector).await.ok()?,
+                kube_proxy: api.get(&ConfigMap::of_kube_proxy()).await.ok()?,
+                roots: api.list(&collection, selector).await.ok()?,
             };
-            let nodes = api.list("/api/v1/nodes", "").await.ok()?;
-            let pods = api.list("/api/v1/pods", "status.phase=Running").await.ok()?;
+            let nodes = api.list(&all_nodes(), "").await.ok()?;
+            let pods = api.list(&all_pods(), "status.phase=Running").await.ok()?;
             Some(copies.users(trusted, &nodes, &pods))
         };
         users.await.ok_or_else(|| HostError::Unreachable {

@@ -4,12 +4,11 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use clients::kubernetes::{Api, CallError, Request};
+use clients::kubernetes::{Api, CallError};
 use host::messages::service_request::Action;
 use host::{Host, HostError};
 use planner::control_plane::{ClusterWork, Component, Observed, Step, postponed};
 use planner::trial::{Check, Outcome, Outcomes, Report};
-use serde_json::json;
 use tokio::time::timeout;
 
 use super::leaders::{Evidence, lasting_leader};
@@ -137,12 +136,8 @@ impl ControlPlane<'_> {
 
 /// Sends a write through the cluster's webhooks and policies, without storing it.
 async fn try_admission(api: &Api) -> Result<Outcome, CallError> {
-    let object =
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "ha-trial-"}});
-    let write = api
-        .request(Request::Create(&object), "/api/v1/namespaces/kube-system/configmaps?dryRun=All");
-    match timeout(ADMISSION_LIMIT, write).await {
-        Ok(answer) => answer.map(|_| Outcome::Passed),
+    match timeout(ADMISSION_LIMIT, api.try_admission()).await {
+        Ok(answer) => answer.map(|()| Outcome::Passed),
         Err(_) => Ok(Outcome::Slow("a test write of a ConfigMap got no answer".to_owned())),
     }
 }

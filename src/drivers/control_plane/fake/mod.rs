@@ -154,9 +154,12 @@ pub(crate) fn connect<P: SimulatedPrograms + AsMut<Programs>>(
     };
     drop(all);
     let (machines, at) = (Arc::downgrade(machines), at.to_owned());
-    let answer = move |request: &Received| match machines.upgrade() {
-        Some(machines) => Some(machines.programs().as_mut().answer(&at, component, request)),
-        None => Some((503, String::new())),
+    let answer = move |request: &Received| {
+        let Some(machines) = machines.upgrade() else { return Some((503, String::new())) };
+        let mut all = machines.programs();
+        let programs: &mut Programs = all.as_mut();
+        let is_lost = programs.tenants.ends_connection(request);
+        (!is_lost).then(|| programs.answer(&at, component, request))
     };
     tokio::spawn(serve_requests(far, identity, Box::new(answer)));
     Some(near)

@@ -319,7 +319,7 @@ impl Programs {
             return (201, "{}".to_owned());
         }
         if path == "/api/v1/secrets" {
-            return (200, self.tenants.secret_list());
+            return (200, self.tenants.secret_list(&request.query));
         }
         if path == "/api/v1/namespaces/a/secrets/b" {
             if !self.rewrite_secrets(at) {

@@ -39,6 +39,10 @@ pub(crate) struct Tenants {
     pub(crate) refuses_config_maps: bool,
     /// The error with which the API servers fail to list the Secrets.
     pub(crate) secrets_error: Option<&'static str>,
+    /// The number of requests for a page of Secrets after which the next one loses its connection, again and again.
+    pub(crate) pages_per_connection: Option<usize>,
+    /// The number of those requests since the last lost connection.
+    pages: usize,
     /// The time until which the API servers throttle all requests but those for their health.
     pub(crate) flooded_until: Option<Instant>,
     /// The size of all other data in etcd.
@@ -105,11 +109,23 @@ impl Tenants {
         Some((200, "{}".to_owned()))
     }
 
-    /// Returns the list of all Secrets. The Secret `a/b` stands for those of the simulation itself.
-    pub(super) fn secret_list(&self) -> String {
+    /// Returns true if the connection ends instead of answering this request.
+    pub(super) fn ends_connection(&mut self, request: &Received) -> bool {
+        let is_page = request.path == "/api/v1/secrets" && !request.query.contains("labelSelector");
+        let Some(limit) = self.pages_per_connection.filter(|_| is_page) else { return false };
+        self.pages = (self.pages + 1) % (limit + 1);
+        self.pages == 0
+    }
+
+    /// Returns a page of the Secrets. The Secret `a/b` stands for those of the simulation itself.
+    pub(super) fn secret_list(&self, query: &str) -> String {
+        let number = |key: &str| query.split('&').find_map(|it| it.strip_prefix(key)?.parse().ok());
+        let (first, limit) = (number("continue=").unwrap_or(0), number("limit=").unwrap());
         let item = |namespace: &str, name: &str| json!({"metadata": {"namespace": namespace, "name": name}});
         let mut items = vec![item("a", "b")];
         items.extend(self.secrets.iter().map(|name| item("shop", name)));
-        json!({"metadata": {}, "items": items}).to_string()
+        let end: usize = items.len().min(first + limit);
+        let token = (end < items.len()).then(|| end.to_string());
+        json!({"metadata": {"continue": token}, "items": items[first..end]}).to_string()
     }
 }

@@ -9,6 +9,7 @@ use std::fmt;
 use std::time::Duration;
 
 use clients::kubernetes::{CallError, Request};
+use formats::kubernetes::SYSTEM;
 use host::{HostError, HostName};
 use planner::control_plane::{CaKind, ClusterWork, Component, Desired};
 use planner::health::{About, Finding};
@@ -25,7 +26,7 @@ use crate::drivers::control_plane::{
 };
 use crate::engine::{Fleet, FleetKey, Run, Stopped, World, causes, chain, converge};
 
-const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
+const NAME: &str = "extension-apiserver-authentication";
 /// The keys of the ConfigMap that hold CAs.
 const KEYS: [(&str, CaKind); 2] =
     [("client-ca-file", CaKind::Cluster), ("requestheader-client-ca-file", CaKind::FrontProxy)];
@@ -131,11 +132,12 @@ impl<'a> ConfigMap<'a> {
         let credentials = &credentials(self.fleet, &self.access)
             .await
             .ok_or_else(|| unreachable(self.called, "no node could sign a client certificate"))?;
+        let place = &kubernetes::ConfigMap::key(SYSTEM, NAME);
         let answer = self.fleet.first(async |key, host| {
             let send = async {
                 let server = Server::new(self.desired, *self.access.nodes.get(&key)?);
                 let api = server.open(&host, credentials).await?;
-                Some(async { api?.request_as::<kubernetes::ConfigMap>(request, PATH).await }.await)
+                Some(async { api?.request_as::<kubernetes::ConfigMap>(request, place).await }.await)
             };
             let answer: Option<Result<_, CallError>> = send.await;
             match answer

@@ -7,7 +7,7 @@ use clients::kubernetes::{Api, Binding, CallError, names_admission};
 use futures_util::future::try_join_all;
 use host::HostError;
 use planner::control_plane::{ClusterWork, Component, KUBELET_CLIENT};
-use planner::extensions::{Extension, WEBHOOKS};
+use planner::extensions::Extension;
 use planner::health::{About, Finding};
 use planner::name::List;
 use planner::undecryptable::UndecryptableSecret;
@@ -207,7 +207,8 @@ async fn refused_lease(api: &Api) -> Option<String> {
 
 /// Returns the names of the webhooks whose rules match Leases, or `None` if none is found.
 async fn webhooks_on_leases(api: &Api) -> Option<Vec<String>> {
-    let listed = try_join_all(WEBHOOKS.map(|path| api.list::<Extension>(path, "")));
+    let collections = Extension::webhook_collections();
+    let listed = try_join_all(collections.iter().map(|it| api.list::<Extension>(it, "")));
     let all = timeout(OBSERVATION_LIMIT, listed).await.ok()?.ok()?;
     let names: Vec<_> = all.iter().flatten().flat_map(Extension::webhooks_on_leases).collect();
     (!names.is_empty()).then_some(names)

@@ -6,6 +6,7 @@ use clients::kubernetes::Api;
 use formats::backup::Upgrade;
 use host::HostError;
 use planner::control_plane::upgrade_advice::DEPRECATED_APIS;
+use planner::kubernetes::all_nodes;
 use planner::name::Name;
 use planner::node_pool::node::Node;
 
@@ -37,8 +38,8 @@ pub async fn usage(fleet: &Fleet, access: &Access) -> Usage {
         let (server, credentials) = (access.nodes[&key], credentials(&host, &access.name).await?);
         let stream = host.forward(&server.to_string()).await?;
         let api = Api::open(stream, server.ip(), &credentials).await.map_err(failed)?;
-        tokio::try_join!(api.metric(DEPRECATED_APIS), api.list::<Node>("/api/v1/nodes", ""))
-            .map_err(failed)
+        let nodes = all_nodes();
+        tokio::try_join!(api.metric(DEPRECATED_APIS), api.list::<Node>(&nodes, "")).map_err(failed)
     });
     let mut found = Usage::default();
     for (key, answer) in answers.await {

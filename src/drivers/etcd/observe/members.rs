@@ -15,11 +15,6 @@ use crate::drivers::etcd::{EtcdCluster, is_alive};
 use crate::drivers::signing::ClientKey;
 use crate::engine::{FleetKey, chain};
 
-/// The errors with which etcd rejects a membership change that can succeed a few seconds later (api/v3rpc/rpctypes/error.go).
-const TOO_EARLY: [&str; 2] = [
-    "etcdserver: unhealthy cluster",
-    "etcdserver: can only promote a learner member which is in sync with leader",
-];
 /// Timeout for each request of an observation. A member without a quorum exceeds it, and counts as not serving.
 const OBSERVATION_LIMIT: Duration = Duration::from_secs(3);
 /// Lifetime of the provider's client certificate. It is longer than any run.
@@ -92,11 +87,9 @@ impl EtcdCluster<'_> {
         call: &'static str,
         error: CallError,
     ) -> HostError {
-        if let CallError::Status { status, .. } = &error
-            && TOO_EARLY.contains(&status.message())
-        {
+        if let Some(message) = error.too_early() {
             self.round.connections.reset();
-            let source = status.message().to_owned().into();
+            let source = message.to_owned().into();
             return HostError::Interrupted { host, call: call.to_owned(), source };
         }
         request_error(host, call)(error)

@@ -105,8 +105,8 @@ async fn without_ready_pod(
 ) -> Result<Vec<String>, HostError> {
     let mut broken = Vec::new();
     for title in expected - &with_ready_pod(session, node).await? {
-        let path = format!("/apis/apps/v1/namespaces/{}", title.replace('/', "/daemonsets/"));
-        let found = session.get::<DaemonSet>(&path).await?;
+        let (namespace, name) = title.split_once('/').unwrap_or_default();
+        let found = session.get::<DaemonSet>(&DaemonSet::key(namespace, name)).await?;
         if found.is_some_and(|it| 0 < it.status.number_unavailable) {
             broken.push(title);
         }

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use clients::kubernetes::Request;
 use host::HostError;
-use planner::kubernetes::{DaemonSet, Pod, Status};
+use planner::kubernetes::{DaemonSet, Pod, Status, all_pods};
 use planner::node_pool::Cordon;
 use planner::node_pool::eviction::{
     Answer, Blocker, Drain, DrainPolicy, Removal, Round, must_leave,
 };
 use planner::node_pool::node::{Drainer, Node};
-use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::drivers::control_plane::Session;
@@ -20,8 +19,6 @@ use crate::drivers::node_pool::cluster::{node, nodes};
 use crate::drivers::node_pool::writes::{Written, insist, update_node};
 use crate::engine::Run;
 
-const PODS: &str = "/api/v1/pods";
-const KUBE_PROXY: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum wait for Service updates to work before pods are evicted. It is limited because a dead node blocks a rollout forever.
 const SERVICE_UPDATES_TIMEOUT: Duration = Duration::from_mins(1);
@@ -137,7 +134,7 @@ pub(super) async fn evict(
 
 /// Lists the pods that are assigned to a node.
 pub(crate) async fn pods_on(session: &Session, name: &str) -> Result<Vec<Pod>, HostError> {
-    session.list(PODS, &format!("spec.nodeName={name}")).await
+    session.list(&all_pods(), &format!("spec.nodeName={name}")).await
 }
 
 /// Returns true if an evicted pod would be removed from its Services promptly. That needs a controller manager, which has no leader for
@@ -149,23 +146,16 @@ async fn service_updates_work(
     dead: usize,
 ) -> Result<bool, HostError> {
     let node = node(session, cordoned).await?;
-    let proxy = session.get::<DaemonSet>(KUBE_PROXY).await?.unwrap_or_default();
+    let proxy = session.get::<DaemonSet>(&DaemonSet::of_kube_proxy()).await?.unwrap_or_default();
     Ok(node.has_taint("node.kubernetes.io/unschedulable") && proxy.is_rolled_out(dead))
 }
 
 /// Evicts or deletes a pod, unless another pod has taken its name.
 async fn remove(session: &Session, pod: &Pod, removal: Removal) -> Result<Status, HostError> {
-    let options = json!({ "preconditions": { "uid": pod.metadata.uid } });
-    match removal {
-        Removal::Delete => session.status_of(Request::Delete(&options), &pod.path()).await,
-        Removal::Evict => {
-            let eviction = json!({
-                "apiVersion": "policy/v1",
-                "kind": "Eviction",
-                "metadata": { "name": pod.metadata.name },
-                "deleteOptions": options,
-            });
-            session.status_of(Request::Create(&eviction), &format!("{}/eviction", pod.path())).await
-        }
-    }
+    let uid = pod.metadata.uid.as_deref();
+    let request = match removal {
+        Removal::Delete => Request::Delete { uid },
+        Removal::Evict => Request::Evict { uid },
+    };
+    session.status_of(request, &pod.key()).await
 }

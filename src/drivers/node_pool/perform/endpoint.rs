@@ -18,7 +18,7 @@ use crate::drivers::control_plane::Session;
 use crate::drivers::health::reach_api;
 use crate::drivers::launches;
 use crate::drivers::node_pool::backlog::{NodeWriter, Skipped};
-use crate::drivers::node_pool::cluster::{NODES, nodes};
+use crate::drivers::node_pool::cluster::nodes;
 use crate::drivers::node_pool::observe::launch::{SERVICES, described_endpoint};
 use crate::drivers::node_pool::writes::{Written, refusal, write};
 use crate::drivers::node_pool::{HostObservation, KUBELET, Pool, RUNTIME, RunConfig};
@@ -28,11 +28,9 @@ use crate::engine::poll;
 const REACH_LIMIT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_secs(1);
 
-const JOIN_SETTINGS: [&str; 2] = [
-    "/api/v1/namespaces/kube-public/configmaps/cluster-info",
-    "/api/v1/namespaces/kube-system/configmaps/kubeadm-config",
-];
-const KUBE_PROXY: &str = "/api/v1/namespaces/kube-system/configmaps/kube-proxy";
+/// The namespaces and the names of the ConfigMaps that `kubeadm join` reads.
+const JOIN_SETTINGS: [(&str, &str); 2] =
+    [("kube-public", "cluster-info"), ("kube-system", "kubeadm-config")];
 
 /// The endpoints of a kubelet that the pool has started.
 #[derive(Clone, Debug, Default)]
@@ -105,8 +103,7 @@ impl Pool<'_> {
 async fn annotate(session: &Session, name: &str, endpoints: String) -> Result<(), HostError> {
     let patch = json!({"metadata": {"annotations": {ENDPOINTS: endpoints}}});
     let what = format!("annotate the Node object of {name}");
-    refusal(write(session, Request::Patch(&patch), &format!("{NODES}/{name}"), &what).await)
-        .map(drop)
+    refusal(write(session, Request::Patch(&patch), &Node::key(name), &what).await).map(drop)
 }
 
 /// Switches a kubelet to `endpoint`, once its host has reached the API there. An interruption never leaves the kubelet stopped.
@@ -164,13 +161,14 @@ pub(crate) async fn update_join_settings(
     new: &str,
 ) -> Written {
     let old = Endpoints { used: old.clone() };
-    for path in JOIN_SETTINGS {
-        for (key, text) in session.get::<ConfigMap>(path).await?.unwrap_or_default().data {
+    for (namespace, name) in JOIN_SETTINGS {
+        let place = &ConfigMap::key(namespace, name);
+        for (key, text) in session.get::<ConfigMap>(place).await?.unwrap_or_default().data {
             let replaced = old.replace_in(&text, new);
             if replaced != text {
                 let (patch, what) =
                     (json!({"data": {key: replaced}}), "update the settings of `kubeadm join`");
-                write(session, Request::Patch(&patch), path, what).await?;
+                write(session, Request::Patch(&patch), place, what).await?;
             }
         }
     }
@@ -213,7 +211,7 @@ pub async fn clients_of(
     };
     let mut clients: BTreeSet<_> =
         nodes(session).await?.iter().filter(may_use).map(|node| node.name().to_owned()).collect();
-    let settings = session.get::<ConfigMap>(KUBE_PROXY).await?.unwrap_or_default();
+    let settings = session.get::<ConfigMap>(&ConfigMap::of_kube_proxy()).await?.unwrap_or_default();
     if settings.data.values().any(|file| file.contains(&format!("https://{endpoint}"))) {
         clients.insert("kube-proxy".to_owned());
     }

@@ -4,19 +4,16 @@
 //! that a drain has moved, stay together. Evicting one lets the scheduler choose again.
 #![expect(clippy::disallowed_methods, reason = "paces evictions by the clock")]
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use clients::kubernetes::{Api, CallError, Request};
+use clients::kubernetes::{Api, CallError, ListParams, Request};
+use formats::kubernetes::{Collection, SYSTEM};
 use formats::node::DIGEST_ANNOTATION;
-use serde::Deserialize;
-use serde_json::json;
+use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, Taint, Toleration};
+use kube_core::ResourceExt as _;
 use tokio::time::Instant;
 
-use super::objects::{self, Status};
 use crate::host::log::log;
-
-const PODS: &str = "/api/v1/namespaces/kube-system/pods";
 
 /// The pause between two looks at the pods.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -25,58 +22,36 @@ const PAUSE: Duration = Duration::from_secs(5);
 const FIRST_BACKOFF: Duration = Duration::from_secs(20);
 const MAX_BACKOFF: Duration = Duration::from_hours(6);
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Pods {
-    items: Vec<Object>,
+fn is_ready(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|it| it.conditions.iter().flatten());
+    conditions.any(|it| it.type_ == "Ready" && it.status == "True")
 }
 
-/// A Pod or a Node.
-type Object = objects::Object<Spec, Status>;
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Spec {
-    node_name: String,
-    node_selector: BTreeMap<String, String>,
-    tolerations: Vec<Taint>,
-    taints: Vec<Taint>,
-    unschedulable: bool,
+fn node_of(pod: &Pod) -> &str {
+    pod.spec.as_ref().and_then(|it| it.node_name.as_deref()).unwrap_or_default()
 }
 
-/// A taint or a toleration.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Taint {
-    key: String,
-    operator: String,
-    value: String,
-    effect: String,
+fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    let Toleration { key, operator, value, effect, .. } = toleration;
+    let has_key = key.as_ref().is_none_or(|it| *it == taint.key);
+    let has_value = operator.as_deref() == Some("Exists") || *value == taint.value;
+    let has_effect = effect.as_ref().is_none_or(|it| *it == taint.effect);
+    has_key && has_value && has_effect
 }
 
-impl Object {
-    fn is_ready(&self) -> bool {
-        self.status.conditions.iter().any(|it| it.r#type == "Ready" && it.status == "True")
-    }
-
-    fn fits(&self, node: &Self) -> bool {
-        let is_tolerated = |taint: &Taint| {
-            taint.effect == "PreferNoSchedule"
-                || self.spec.tolerations.iter().any(|it| {
-                    (it.key.is_empty() || it.key == taint.key)
-                        && (it.operator == "Exists" || it.value == taint.value)
-                        && (it.effect.is_empty() || it.effect == taint.effect)
-                })
-        };
-        node.is_ready()
-            && !node.spec.unschedulable
-            && node.spec.taints.iter().all(is_tolerated)
-            && self
-                .spec
-                .node_selector
-                .iter()
-                .all(|(key, value)| node.metadata.labels.get(key) == Some(value))
-    }
+/// Returns true if the scheduler may put the pod on the node.
+fn fits(pod: &PodSpec, node: &Node) -> bool {
+    let mut conditions = node.status.iter().flat_map(|it| it.conditions.iter().flatten());
+    let is_ready = conditions.any(|it| it.type_ == "Ready" && it.status == "True");
+    let is_cordoned = node.spec.as_ref().is_some_and(|it| it.unschedulable == Some(true));
+    let mut taints = node.spec.iter().flat_map(|it| it.taints.iter().flatten());
+    let is_tolerated = |taint: &Taint| {
+        taint.effect == "PreferNoSchedule"
+            || pod.tolerations.iter().flatten().any(|it| tolerates(it, taint))
+    };
+    let mut wanted_labels = pod.node_selector.iter().flatten();
+    let is_selected = wanted_labels.all(|(key, value)| node.labels().get(key) == Some(value));
+    is_ready && !is_cordoned && is_selected && taints.all(is_tolerated)
 }
 
 /// The schedule of the looks at the pods.
@@ -94,32 +69,35 @@ impl Spreader {
             return Ok(());
         }
         self.next = Some(Instant::now() + PAUSE);
-        let Pods { items: mut pods } =
-            api.get(&format!("{PODS}?labelSelector=k8s-app%3Dkube-dns")).await?.unwrap_or_default();
+        let collection = Collection::within::<Pod>(SYSTEM);
+        let selection = ListParams::default().labels("k8s-app=kube-dns");
+        let mut pods = api.list_with(&collection, selection, |it: Pod| it).await?;
         pods.retain(|it| {
             it.metadata.deletion_timestamp.is_none()
-                && it.metadata.annotations.contains_key(DIGEST_ANNOTATION)
+                && it.annotations().contains_key(DIGEST_ANNOTATION)
         });
-        let [pod, _, ..] = &pods[..] else { return Ok(()) };
-        if !pods.iter().all(Object::is_ready) {
+        let [pod @ Pod { spec: Some(spec), .. }, _, ..] = &pods[..] else { return Ok(()) };
+        if !pods.iter().all(is_ready) {
             return Ok(());
         }
-        if pods.iter().any(|it| it.spec.node_name != pod.spec.node_name) {
+        let node = node_of(pod);
+        if pods.iter().any(|it| node_of(it) != node) {
             self.backoff = None;
             return Ok(());
         }
-        let nodes: Vec<Object> = api.list("/api/v1/nodes", "").await?;
-        if !nodes.iter().any(|it| it.metadata.name != pod.spec.node_name && pod.fits(it)) {
+        let is_alternative = |it: Node| it.name_any() != node && fits(spec, &it);
+        let nodes = api
+            .list_with(&Collection::all::<Node>(), ListParams::default(), is_alternative)
+            .await?;
+        if !nodes.contains(&true) {
             // Listing the nodes costs more in a larger cluster.
             self.next =
                 Some(Instant::now() + PAUSE * u32::try_from(1 + nodes.len() / 10).unwrap_or(1));
             return Ok(());
         }
-        let name = &pod.metadata.name;
-        let eviction =
-            json!({ "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "name": name } });
-        api.request(Request::Create(&eviction), &format!("{PODS}/{name}/eviction")).await?;
-        log(&format!("evicted {name}, because all CoreDNS pods ran on {}", pod.spec.node_name));
+        let name = pod.name_any();
+        api.request(Request::Evict { uid: None }, &collection.object(&name)).await?;
+        log(&format!("evicted {name}, because all CoreDNS pods ran on {node}"));
         let backoff = self.backoff.map_or(FIRST_BACKOFF, |it| MAX_BACKOFF.min(2 * it));
         (self.next, self.backoff) = (Some(Instant::now() + backoff), Some(backoff));
         Ok(())
@@ -128,22 +106,22 @@ impl Spreader {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
+    use serde_json::{Value, from_value, json};
 
     use super::*;
 
     #[test]
     fn finds_nodes_that_can_run_pod() {
-        let object = |it: Value| serde_json::from_value::<Object>(it).unwrap();
-        let pod = object(json!({ "spec": {
+        let pod = from_value(json!({
             "nodeSelector": { "os": "linux" },
             "tolerations": [{ "key": "master", "operator": "Exists" }, { "key": "not-ready", "operator": "Exists", "effect": "NoExecute" }],
-        } }));
+        }))
+        .unwrap();
         let fits = |os: &str, ready: &str, spec: Value| {
             let status = json!({ "conditions": [{ "type": "Ready", "status": ready }] });
-            pod.fits(&object(
-                json!({ "metadata": { "labels": { "os": os } }, "spec": spec, "status": status }),
-            ))
+            let node =
+                json!({ "metadata": { "labels": { "os": os } }, "spec": spec, "status": status });
+            fits(&pod, &from_value(node).unwrap())
         };
         let taint =
             |key: &str, effect: &str| json!({ "taints": [{ "key": key, "effect": effect }] });

@@ -13,19 +13,15 @@ use clients::kubernetes::{Api, Request};
 use formats::balancer::Checks;
 use formats::renewal::ServiceEndpoints;
 use futures_util::future::join_all;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::objects::{API_SLICE, Metadata, Port, Slice};
+use super::objects::{api_endpoints, api_slice, endpoint_addresses, slice_addresses};
 use crate::error::chain;
 use crate::host::log::log;
 use crate::services::daemon::{Logged, log_once};
 use crate::services::monitor::Checker;
-
-const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
-const ENDPOINTS: &str = "/api/v1/namespaces/default/endpoints/kubernetes";
 
 /// The pause between two checks of an address, and after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -57,31 +53,6 @@ struct Answers {
     recent: Addresses,
     /// True if some address has answered throughout [`GRACE`]. Before that, the others may be about to recover too.
     is_settled: bool,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Slices {
-    metadata: Metadata,
-    items: Vec<Slice>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Endpoints {
-    subsets: Vec<Subset>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Subset {
-    addresses: Vec<SubsetAddress>,
-    ports: Vec<Port>,
-}
-
-#[derive(Debug, Deserialize)]
-struct SubsetAddress {
-    ip: IpAddr,
 }
 
 /// Keeps the endpoints current. `ca` is the path of the cluster's CA bundle, and `connect` reaches the host's API server. Never returns.
@@ -177,18 +148,13 @@ impl Written {
 
 impl Keeper<'_> {
     async fn session(&mut self, api: &Api) -> Result<(), Box<dyn Error>> {
-        let began = Instant::now();
+        let (began, slice_key, endpoints_key) = (Instant::now(), api_slice(), api_endpoints());
         while began.elapsed() < MAX_SESSION_AGE {
-            // The version of the list is recent, so a watch can begin at it.
-            let mut list: Slices = api
-                .get(&format!("{SLICES}?fieldSelector=metadata.name%3Dkubernetes"))
-                .await?
-                .unwrap_or_default();
-            let endpoints: Endpoints = api.get(ENDPOINTS).await?.unwrap_or_default();
-            let published = list.items.pop().unwrap_or_default().addresses();
+            let (slice, version) = api.get_for_watch(&slice_key).await?;
+            let published = slice_addresses(&slice.unwrap_or_default());
+            let listed = endpoint_addresses(&api.get(&endpoints_key).await?.unwrap_or_default());
             let wanted = wanted(self.settings, &self.answers.borrow_and_update(), &published);
-            let is_due =
-                !wanted.is_empty() && (wanted != published || wanted != endpoints.addresses());
+            let is_due = !wanted.is_empty() && (wanted != published || wanted != listed);
             let balancers = self.settings.balancers.iter().copied();
             self.written.take_if(|it| it.addresses != wanted);
             let same = self.written.as_ref();
@@ -199,8 +165,8 @@ impl Keeper<'_> {
             // The last API server that publishes its own address empties both objects when it stops.
             if is_due && (!is_repeated || published.is_empty()) {
                 let [slice, endpoints] = objects(&wanted);
-                api.request(Request::Apply(&slice), API_SLICE).await?;
-                api.request(Request::Apply(&endpoints), ENDPOINTS).await?;
+                api.request(Request::Apply(&slice), &slice_key).await?;
+                api.request(Request::Apply(&endpoints), &endpoints_key).await?;
                 log(&format!("the Service kubernetes leads to {wanted:?}"));
                 self.written = Some(Written { addresses: wanted, time: Instant::now(), repeats });
                 sleep(PAUSE / 10).await;
@@ -208,7 +174,7 @@ impl Keeper<'_> {
             }
             let changed = timeout(
                 if is_due { PAUSE } else { WATCH_LIMIT },
-                api.until_changed(SLICES, "kubernetes", &list.metadata.resource_version),
+                api.until_changed(&slice_key, &version),
             );
             tokio::select! {
                 changed = changed => changed.unwrap_or(Ok(()))?,
@@ -218,27 +184,6 @@ impl Keeper<'_> {
             sleep(PAUSE / 10).await;
         }
         Ok(())
-    }
-}
-
-impl Slice {
-    pub(super) fn addresses(&self) -> Addresses {
-        self.hosts()
-            .flat_map(|at| self.ports.iter().map(move |it| SocketAddr::new(at, it.port)))
-            .collect()
-    }
-}
-
-impl Endpoints {
-    fn addresses(&self) -> Addresses {
-        let of = |subset: &Subset| -> Vec<_> {
-            subset
-                .addresses
-                .iter()
-                .flat_map(|at| subset.ports.iter().map(|it| SocketAddr::new(at.ip, it.port)))
-                .collect()
-        };
-        self.subsets.iter().flat_map(of).collect()
     }
 }
 
@@ -312,13 +257,9 @@ mod tests {
     fn reads_own_objects() {
         let all = addresses(&[1, 2]);
         let [slice, endpoints] = objects(&all);
-        assert_eq!(serde_json::from_value::<Slice>(slice).unwrap().addresses(), all);
-        assert_eq!(serde_json::from_value::<Endpoints>(endpoints).unwrap().addresses(), all);
-        assert_eq!(
-            serde_json::from_str::<Slice>(r#"{"endpoints":null,"ports":null}"#)
-                .unwrap()
-                .addresses(),
-            [].into()
-        );
+        assert_eq!(slice_addresses(&serde_json::from_value(slice).unwrap()), all);
+        assert_eq!(endpoint_addresses(&serde_json::from_value(endpoints).unwrap()), all);
+        let emptied = serde_json::from_str(r#"{"endpoints":null,"ports":null}"#).unwrap();
+        assert_eq!(slice_addresses(&emptied), [].into());
     }
 }

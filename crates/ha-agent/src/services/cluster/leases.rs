@@ -16,7 +16,7 @@ use formats::renewal::Approver;
 use futures_util::future::{select_all, select_ok};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::objects::{API_SLICE, Slice};
+use super::objects::{api_slice, slice_addresses};
 use crate::error::chain;
 use crate::host::files::path_handle::Root;
 use crate::host::log::log;
@@ -144,7 +144,7 @@ impl<'a, C: Fn() -> Result<Credentials, Failure>> Leases<'a, C> {
     }
 
     async fn list_servers(&self, api: &Api) -> Result<(), Failure> {
-        let mut servers = api.get::<Slice>(API_SLICE).await?.unwrap_or_default().addresses();
+        let mut servers = slice_addresses(&api.get(&api_slice()).await?.unwrap_or_default());
         servers.extend(self.settings.service.iter().flat_map(|it| &it.servers));
         servers.insert(self.settings.server);
         self.servers.replace(servers);

@@ -1,110 +1,38 @@
-//! The fields of Kubernetes objects that the agent reads. A field that is missing or null is empty.
+//! The addresses in the endpoints of the Service `kubernetes`.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
 
-use serde::{Deserialize, Deserializer};
+use formats::kubernetes::{Collection, ObjectKey};
+use k8s_openapi::api::core::v1::Endpoints;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 
-/// Reads null as the default value. The API server writes some empty lists in that way.
-fn nullable<'a, D: Deserializer<'a>, T: Default + Deserialize<'a>>(from: D) -> Result<T, D::Error> {
-    Ok(Option::deserialize(from)?.unwrap_or_default())
+/// Returns the place of the Service's EndpointSlice.
+pub(crate) fn api_slice() -> ObjectKey {
+    Collection::within::<EndpointSlice>("default").object("kubernetes")
 }
 
-/// An object whose `spec` and `status` have these types.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, bound = "Spec: Default + Deserialize<'de>, Status: Default + Deserialize<'de>")]
-pub(crate) struct Object<Spec, Status> {
-    pub(crate) metadata: Metadata,
-    pub(crate) spec: Spec,
-    pub(crate) status: Status,
+/// Returns the place of the Service's Endpoints.
+pub(super) fn api_endpoints() -> ObjectKey {
+    Collection::within::<Endpoints>("default").object("kubernetes")
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct Metadata {
-    pub(crate) name: String,
-    pub(crate) resource_version: String,
-    pub(crate) deletion_timestamp: Option<String>,
-    pub(crate) labels: BTreeMap<String, String>,
-    pub(crate) annotations: BTreeMap<String, String>,
+pub(crate) fn hosts_in(slice: &EndpointSlice) -> impl Iterator<Item = IpAddr> {
+    slice.endpoints.iter().flat_map(|it| &it.addresses).filter_map(|it| it.parse().ok())
 }
 
-/// A part of an object that is not read.
-#[derive(Debug, Default, Deserialize)]
-pub(crate) struct Unread {}
-
-/// The status of a Pod, a Node or a certificate request.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Status {
-    #[serde(deserialize_with = "nullable")]
-    pub(crate) conditions: Vec<Condition>,
-    #[serde(deserialize_with = "nullable")]
-    pub(crate) addresses: Vec<NodeAddress>,
+pub(super) fn slice_addresses(slice: &EndpointSlice) -> BTreeSet<SocketAddr> {
+    let ports = || slice.ports.iter().flatten().filter_map(|it| it.port?.try_into().ok());
+    hosts_in(slice).flat_map(|host| ports().map(move |port| SocketAddr::new(host, port))).collect()
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Condition {
-    pub(crate) r#type: String,
-    pub(crate) status: String,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct NodeAddress {
-    pub(crate) address: String,
-}
-
-pub(crate) type Node = Object<Unread, Status>;
-pub(crate) type Lease = Object<LeaseSpec, Unread>;
-pub(crate) type SigningRequest = Object<SigningSpec, Status>;
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct LeaseSpec {
-    pub(crate) holder_identity: Option<String>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct SigningSpec {
-    pub(crate) username: String,
-    #[serde(deserialize_with = "nullable")]
-    pub(crate) groups: Vec<String>,
-    #[serde(deserialize_with = "nullable")]
-    pub(crate) usages: Vec<String>,
-    /// The request in PEM, encoded in Base64.
-    #[serde(deserialize_with = "nullable")]
-    pub(crate) request: String,
-}
-
-/// The path of the `EndpointSlice` of the Service `kubernetes`.
-pub(crate) const API_SLICE: &str =
-    "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";
-
-/// An `EndpointSlice`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Slice {
-    #[serde(deserialize_with = "nullable")]
-    endpoints: Vec<SliceEndpoint>,
-    #[serde(deserialize_with = "nullable")]
-    pub(crate) ports: Vec<Port>,
-}
-
-#[derive(Debug, Deserialize)]
-struct SliceEndpoint {
-    addresses: Vec<IpAddr>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(crate) struct Port {
-    pub(crate) port: u16,
-}
-
-impl Slice {
-    pub(crate) fn hosts(&self) -> impl Iterator<Item = IpAddr> {
-        self.endpoints.iter().flat_map(|it| &it.addresses).copied()
+pub(super) fn endpoint_addresses(endpoints: &Endpoints) -> BTreeSet<SocketAddr> {
+    let mut all = BTreeSet::new();
+    for subset in endpoints.subsets.iter().flatten() {
+        for host in subset.addresses.iter().flatten().filter_map(|it| it.ip.parse().ok()) {
+            let ports = subset.ports.iter().flatten().filter_map(|it| it.port.try_into().ok());
+            all.extend(ports.map(|port| SocketAddr::new(host, port)));
+        }
     }
+    all
 }

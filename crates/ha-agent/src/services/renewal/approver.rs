@@ -6,14 +6,20 @@ use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use clients::kubernetes::{Api, CallError, Credentials, Request};
+use clients::kubernetes::{Api, CallError, Credentials, ListParams, Request, lease_key};
+use formats::kubernetes::Collection;
 use formats::node::APPROVER_LEASE;
 use formats::renewal::Approver;
+use k8s_openapi::api::certificates::v1::CertificateSigningRequest as SigningRequest;
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+use k8s_openapi::jiff::Timestamp;
+use kube_core::ResourceExt as _;
 use serde_json::json;
-use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 
-use super::serving_request::{Reserved, check, names_in};
+use super::serving_request::{Claims, Reserved, check, names_in};
 use crate::error::chain;
 use crate::host::files::path_handle::{HostPath, Root};
 use crate::host::log::log;
@@ -21,14 +27,13 @@ use crate::host::pem::read_pem;
 use crate::host::system::clock;
 use crate::host::{local_port, pki};
 use crate::services::cluster::dns_pods::Spreader;
-use crate::services::cluster::objects::{API_SLICE, Lease, Node, SigningRequest, Slice};
+use crate::services::cluster::objects::{api_slice, hosts_in};
 use crate::services::daemon::{Logged, log_once};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const LEASE_DURATION: Duration = Duration::from_secs(15);
 /// Maximum age of a connection. It is shorter than the lifetime of the connection's client certificate.
 const MAX_SESSION_AGE: Duration = Duration::from_mins(4);
-const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 
 struct State<'a> {
     root: &'a Root,
@@ -104,47 +109,49 @@ impl State<'_> {
 
     /// Returns true if this host holds the Lease. Renews it when that is due, and takes it if it is free or has expired.
     async fn leads(&mut self, api: &Api) -> Result<bool, CallError> {
-        let path =
-            format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{APPROVER_LEASE}");
-        let Some(lease) = api.get::<Lease>(&path).await? else { return Ok(false) };
-        let version = &lease.metadata.resource_version;
-        if *version != self.lease_version {
-            self.lease_version.clone_from(version);
+        let key = lease_key(APPROVER_LEASE);
+        let Some(lease) = api.get::<Lease>(&key).await? else { return Ok(false) };
+        let version = lease.resource_version().unwrap_or_default();
+        if version != self.lease_version {
+            self.lease_version.clone_from(&version);
             self.lease_changed = Instant::now();
         }
         let own = self.settings.server.to_string();
         let age = self.lease_changed.elapsed();
-        match &lease.spec.holder_identity {
+        match &lease.spec.and_then(|it| it.holder_identity) {
             Some(holder) if *holder == own && age < LEASE_DURATION / 3 => return Ok(true),
             Some(holder) if *holder != own && age < LEASE_DURATION => return Ok(false),
             _ => {}
         }
+        let now = Timestamp::from_nanosecond(clock::now().into()).map(MicroTime).ok();
         let change = json!({
             "metadata": { "resourceVersion": version },
-            "spec": { "holderIdentity": own, "leaseDurationSeconds": LEASE_DURATION.as_secs(), "renewTime": renew_time() },
+            "spec": { "holderIdentity": own, "leaseDurationSeconds": LEASE_DURATION.as_secs(), "renewTime": now },
         });
-        match api.request(Request::Patch(&change), &path).await {
+        match api.request(Request::Patch(&change), &key).await {
             Err(error) if error.status() == Some(409) => Ok(false),
-            taken => taken.map(|lease| lease.is_some()),
+            taken => taken,
         }
     }
 
     /// Approves the valid requests. The others stay pending: the node may report the address later, or an administrator may approve
     /// them.
     async fn approve(&mut self, api: &Api) -> Result<(), Box<dyn Error>> {
+        let collection = Collection::all::<SigningRequest>();
         let mut requests: Vec<SigningRequest> =
-            api.list(REQUESTS, "spec.signerName=kubernetes.io/kubelet-serving").await?;
-        requests.retain(|request| request.status.conditions.is_empty());
+            api.list(&collection, "spec.signerName=kubernetes.io/kubelet-serving").await?;
+        requests.retain(|it| it.status.as_ref().is_none_or(|it| it.conditions.is_none()));
         if requests.is_empty() {
             return Ok(());
         }
-        let nodes: Vec<Node> = api.list("/api/v1/nodes", "").await?;
+        let nodes =
+            api.list_with(&Collection::all::<Node>(), ListParams::default(), Claims::of).await?;
         let reserved = reserved(api, self.root, self.settings).await?;
 
         let logged = std::mem::take(&mut self.pending);
         for request in requests {
-            let name = &request.metadata.name;
-            let user = &request.spec.username;
+            let name = request.name_any();
+            let user = request.spec.username.as_deref().unwrap_or_default();
             if let Err(why) = check(&request, &nodes, &reserved) {
                 let line =
                     format!("certificate request {name:?} of {user:?} is not approved: {why}");
@@ -158,7 +165,8 @@ impl State<'_> {
                 "metadata": { "resourceVersion": request.metadata.resource_version },
                 "status": { "conditions": [{ "type": "Approved", "status": "True", "reason": "NodeVerified" }] },
             });
-            api.request(Request::Patch(&change), &format!("{REQUESTS}/{name}/approval")).await?;
+            let key = collection.clone().object(&name);
+            api.request(Request::PatchSubresource("approval", &change), &key).await?;
             log(&format!("approved certificate request {name} of {user:?}"));
         }
         Ok(())
@@ -170,18 +178,12 @@ async fn reserved(api: &Api, root: &Root, settings: &Approver) -> Result<Reserve
     let certificate = read_pem(root, format!("{}/apiserver.crt", settings.pki).as_bytes())?;
     let api_names =
         names_in(&certificate).ok_or("cannot parse the certificate of the API server")?;
-    let slice: Slice = api.get(API_SLICE).await?.unwrap_or_default();
-    let mut servers: Vec<_> = slice.hosts().collect();
+    let slice = api.get(&api_slice()).await?.unwrap_or_default();
+    let mut servers: Vec<_> = hosts_in(&slice).collect();
     // With `service_endpoints`, the EndpointSlice has the load balancers instead of the API servers.
     if let Some(service) = &settings.service {
         servers.extend(service.servers.iter().chain(&service.balancers).map(SocketAddr::ip));
     }
     servers.push(settings.server.ip());
     Ok(Reserved { api_names, serving_names: settings.serving_names.clone(), servers })
-}
-
-/// Formats the current time for the `renewTime` of a Lease.
-fn renew_time() -> String {
-    let now = OffsetDateTime::UNIX_EPOCH + time::Duration::nanoseconds(clock::now());
-    format!("{}T{:02}:{:02}:{:02}.000000Z", now.date(), now.hour(), now.minute(), now.second())
 }

@@ -5,18 +5,46 @@
 
 use std::net::IpAddr;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use formats::node::{ADDRESS_LABEL, CLOUD_LABEL, address_label};
+use k8s_openapi::api::certificates::v1::CertificateSigningRequest as SigningRequest;
+use k8s_openapi::api::core::v1::Node;
+use kube_core::ResourceExt as _;
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509CertificationRequest};
 
 use crate::host::pki::leaf;
-use crate::services::cluster::objects::{Node, SigningRequest};
 
 const USAGES: [&str; 3] = ["server auth", "digital signature", "key encipherment"];
 /// The DNS names under which Prometheus verifies the metrics of these components.
 const COMPONENTS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
+
+/// The names and addresses of a Node object.
+pub(super) struct Claims {
+    name: String,
+    /// The addresses that its kubelet reports.
+    reported: Vec<String>,
+    /// The label in which its pool has put its address.
+    address_label: Option<String>,
+    /// True if a cloud controller manager adds addresses that the pool does not know.
+    has_cloud_addresses: bool,
+}
+
+impl Claims {
+    pub(super) fn of(node: Node) -> Self {
+        Self {
+            name: node.name_any(),
+            address_label: node.labels().get(ADDRESS_LABEL).cloned(),
+            has_cloud_addresses: node.labels().contains_key(CLOUD_LABEL),
+            reported: node
+                .status
+                .and_then(|it| it.addresses)
+                .into_iter()
+                .flatten()
+                .map(|it| it.address)
+                .collect(),
+        }
+    }
+}
 
 /// The names and addresses by which clients identify the control plane.
 pub(super) struct Reserved {
@@ -65,8 +93,8 @@ fn normalised(name: &GeneralName<'_>) -> Option<String> {
 }
 
 /// Returns the names that a CSR requests, if its subject is `user` in the group `system:nodes`.
-fn requested(base64: &str, user: &str) -> Option<Vec<String>> {
-    let pem = parse_x509_pem(&BASE64_STANDARD.decode(base64).ok()?).ok()?.1;
+fn requested(pem: &[u8], user: &str) -> Option<Vec<String>> {
+    let pem = parse_x509_pem(pem).ok()?.1;
     let csr = X509CertificationRequest::from_der(&pem.contents).ok()?.1;
     let info = &csr.certification_request_info;
     // If a CSR has several extension attributes, the signer reads all of them but this parser only the first.
@@ -84,42 +112,37 @@ fn requested(base64: &str, user: &str) -> Option<Vec<String>> {
 /// Checks a `CertificateSigningRequest`. The error is the reason why it must not be approved.
 pub(super) fn check(
     request: &SigningRequest,
-    nodes: &[Node],
+    nodes: &[Claims],
     reserved: &Reserved,
 ) -> Result<(), String> {
     let is_plain =
         |text: &str| text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.:".contains(&it));
-    let (spec, user) = (&request.spec, &request.spec.username);
+    let (spec, user) = (&request.spec, request.spec.username.as_deref().unwrap_or_default());
     let name = user
         .strip_prefix("system:node:")
-        .filter(|_| spec.groups.iter().any(|it| it == "system:nodes"));
+        .filter(|_| spec.groups.iter().flatten().any(|it| it == "system:nodes"));
     let name = name.ok_or("the requesting user is not a node")?;
-    let (own, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|it| it.metadata.name == name);
+    let (own, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|it| it.name == name);
     let own = own.first().ok_or("the requesting node is not registered")?;
     // The request's name becomes part of a URL.
-    if request.metadata.name.is_empty() || !is_plain(&request.metadata.name) {
+    if !request.metadata.name.as_deref().is_some_and(is_plain) {
         return Err("the request's name has characters that kubelets do not use".to_owned());
     }
-    if !spec.usages.iter().all(|it| USAGES.contains(&it.as_str())) {
+    if !spec.usages.iter().flatten().all(|it| USAGES.contains(&it.as_str())) {
         return Err(
             "the request has key usages that a serving certificate does not need".to_owned()
         );
     }
-    let names = requested(&spec.request, user);
+    let names = requested(&spec.request.0, user);
     for asked in names.ok_or("the request's subject or extensions do not match that kubelet")? {
-        let reports = |node: &&Node| node.status.addresses.iter().any(|it| it.address == asked);
+        let reports = |node: &&Claims| node.reported.contains(&asked);
         // The wildcard certificate of a company often covers the names of its machines.
         let is_reserved = reserved.contains(&asked)
             || matches_wildcard(&reserved.api_names, &asked)
             || asked != name && matches_wildcard(&reserved.serving_names, &asked);
         let is_reported =
             is_plain(&asked) && !is_reserved && reports(own) && !others.iter().any(reports);
-        // A cloud controller manager adds addresses that the pool does not know.
-        let has_cloud_addresses = own.metadata.labels.contains_key(CLOUD_LABEL);
-        let is_granted = match (
-            own.metadata.labels.get(ADDRESS_LABEL).map(String::as_str),
-            asked.parse::<IpAddr>(),
-        ) {
+        let is_granted = match (own.address_label.as_deref(), asked.parse::<IpAddr>()) {
             // The node pool has set this address in the label, so it is allowed even on a control plane host.
             (Some(label), Ok(address)) => label == address_label(address),
             // A control plane host may use a reserved name, because it already has the API server's key.
@@ -129,7 +152,7 @@ pub(super) fn check(
             }
             (None, _) => is_reported,
         };
-        if !(is_granted || has_cloud_addresses && is_reported) {
+        if !(is_granted || own.has_cloud_addresses && is_reported) {
             return Err(format!(
                 "{asked:?} is reserved for the control plane, or does not belong exclusively to that node"
             ));
@@ -140,6 +163,8 @@ pub(super) fn check(
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::prelude::BASE64_STANDARD;
     use rcgen::{CertificateParams, DnType, KeyPair};
     use serde_json::{Value, json};
 
@@ -151,7 +176,7 @@ mod tests {
             if let Some(Value::Object(labels)) = node.pointer_mut("/metadata/labels") {
                 labels.retain(|_, it| !it.is_null());
             }
-            serde_json::from_value(node).unwrap()
+            Claims::of(serde_json::from_value(node).unwrap())
         };
         let nodes: Vec<_> = nodes.iter().cloned().map(node).collect();
         super::check(&serde_json::from_value(request.clone()).unwrap(), &nodes, reserved)

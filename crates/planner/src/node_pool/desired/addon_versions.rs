@@ -1,7 +1,10 @@
 //! The versions of kube-proxy and CoreDNS. Both can depend on what is installed, so that no update of the provider replaces their pods.
 
+use formats::kubernetes::{Collection, ObjectKey, SYSTEM};
+use k8s_openapi::api::apps::v1::Deployment;
+
 use crate::control_plane::{MINORS, Version};
-use crate::kubernetes::{Metadata, api_types};
+use crate::kubernetes::{DaemonSet, Metadata as _, ObjectMeta, api_types};
 use crate::node_pool::ClusterSettings;
 
 /// The annotation with the version of CoreDNS.
@@ -13,7 +16,7 @@ pub(crate) const FIRST_COREDNS: &str = "1.13.1";
 api_types! {
     /// A DaemonSet or a Deployment.
     pub struct Workload {
-        metadata: Metadata,
+        metadata: ObjectMeta,
         spec: Spec,
     }
 
@@ -53,13 +56,12 @@ pub struct AddonVersions {
 }
 
 impl AddonVersions {
-    /// The API paths of the DaemonSet of kube-proxy and the Deployment of CoreDNS.
-    pub const PATHS: [&str; 2] = [
-        "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy",
-        "/apis/apps/v1/namespaces/kube-system/deployments/coredns",
-    ];
+    /// Returns the places of the DaemonSet of kube-proxy and the Deployment of CoreDNS.
+    pub fn keys() -> [ObjectKey; 2] {
+        [DaemonSet::of_kube_proxy(), Collection::within::<Deployment>(SYSTEM).object("coredns")]
+    }
 
-    /// Chooses the versions, given the objects at [`Self::PATHS`].
+    /// Chooses the versions, given the objects at [`Self::keys`].
     pub fn new(
         cluster: &ClusterSettings,
         wanted: &WantedAddons,

@@ -232,6 +232,7 @@ fn corefile(domain: &str) -> String {
 pub(crate) mod tests {
     use super::*;
     use crate::kubernetes::ConfigMap;
+    use crate::kubernetes::Metadata as _;
     use crate::node_pool::objects::Change;
 
     const PODS: &str = "10.244.0.0/16";
@@ -272,7 +273,12 @@ pub(crate) mod tests {
         assert_eq!(settings.as_object_mut().unwrap().remove("mode"), Some("iptables".into()));
         found.data.insert("config.conf".to_owned(), format!("{settings:#}"));
         let digest = "d2399a53e9cfb612f9527aa849e2ce1b".to_owned();
-        found.metadata.annotations.insert("terraform-ha.io/digest".to_owned(), digest);
+        found
+            .metadata
+            .annotations
+            .as_mut()
+            .unwrap()
+            .insert("terraform-ha.io/digest".to_owned(), digest);
         found
     }
 

@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use formats::kubernetes::Collection;
+use k8s_openapi::api::core;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use sha256::{Sha256, hex};
 
 use super::node::{Node, STARTED_WITH};
 use super::{DIGEST, KUBECONFIG, embedded_ca};
-use crate::kubernetes::{ConfigMap, Metadata, Pod};
+use crate::kubernetes::{ConfigMap, Metadata as _, ObjectMeta, Pod};
 use crate::pki::Certificate;
 
 /// The ConfigMaps from which pods read the cluster's CA.
@@ -21,10 +24,10 @@ pub struct CaCopies {
 }
 
 impl CaCopies {
-    /// The API path of [`Self::kube_proxy`].
-    pub const KUBE_PROXY: &str = "/api/v1/namespaces/kube-system/configmaps/kube-proxy";
-    /// The API path and the field selector of [`Self::roots`].
-    pub const ROOTS: (&str, &str) = ("/api/v1/configmaps", "metadata.name=kube-root-ca.crt");
+    /// Returns the collection and the field selector of [`Self::roots`].
+    pub fn selection() -> (Collection, &'static str) {
+        (Collection::all::<core::v1::ConfigMap>(), "metadata.name=kube-root-ca.crt")
+    }
 
     /// Lists the ConfigMaps that lack the CA `newest`.
     pub fn outdated(&self, newest: &Certificate) -> Vec<String> {
@@ -48,11 +51,11 @@ impl CaCopies {
     pub fn users(&self, trusted: &[Certificate], nodes: &[Node], pods: &[Pod]) -> Vec<String> {
         let Some(newest) = trusted.first() else { return Vec::new() };
         let current = self.roots.iter().filter(|it| is_current(it, newest));
-        let published: BTreeMap<&str, &str> = current
-            .filter_map(|it| Some((it.metadata.namespace.as_str(), it.metadata.last_change()?)))
+        let published: BTreeMap<&str, &Time> = current
+            .filter_map(|it| Some((it.metadata.namespace(), it.metadata.last_change()?)))
             .collect();
-        let is_older = |object: &Metadata, since: Option<&&str>| {
-            since.is_none_or(|since| object.creation_timestamp.as_str() < *since)
+        let is_older = |object: &ObjectMeta, since: Option<&&Time>| {
+            since.is_none_or(|since| object.creation_timestamp.as_ref() < Some(*since))
         };
         let both = hex(&Sha256::digest(trusted.iter().map(Certificate::pem).collect::<String>()));
         let first = published.values().min();
@@ -62,14 +65,14 @@ impl CaCopies {
             .map(|it| format!("node {}", it.name()));
         let pods = pods
             .iter()
-            .filter(|it| is_older(&it.metadata, published.get(it.metadata.namespace.as_str())))
+            .filter(|it| is_older(&it.metadata, published.get(it.metadata.namespace())))
             .map(|it| format!("pod {}", it.title()));
         self.outdated(newest).into_iter().chain(nodes).chain(pods).collect()
     }
 }
 
 fn title(config: &ConfigMap) -> String {
-    format!("configmap {}/{}", config.metadata.namespace, config.metadata.name)
+    format!("configmap {}/{}", config.metadata.namespace(), config.metadata.name())
 }
 
 /// Returns the CA bundle in the kubeconfig of kube-proxy. That of kubeadm has none, and refers to `kube-root-ca.crt`.

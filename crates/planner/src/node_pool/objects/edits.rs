@@ -7,7 +7,7 @@ use formats::stored_object::FIELD_MANAGER as MANAGER;
 use serde_json::{Map, Value};
 
 use super::{DIGEST, KUBECONFIG, Object, PROXY_SETTINGS, digest, embedded_ca};
-use crate::kubernetes::{ConfigMap, Metadata};
+use crate::kubernetes::{ConfigMap, Metadata as _, ObjectMeta};
 use crate::name::List;
 use crate::yaml;
 
@@ -97,10 +97,10 @@ impl Object {
     }
 
     /// Lists the fields that another client has set, and to which this object gives another value.
-    fn overwritten_fields(&self, found: &Value, metadata: &Metadata) -> Vec<String> {
+    fn overwritten_fields(&self, found: &Value, metadata: &ObjectMeta) -> Vec<String> {
         let mut fields = BTreeSet::new();
-        for client in metadata.managed_fields.iter().filter(|it| it.manager != MANAGER) {
-            compare(&client.fields_v1, &self.body, found, "", &mut fields);
+        for (_, changed) in metadata.writers().filter(|(client, _)| *client != MANAGER) {
+            compare(changed, &self.body, found, "", &mut fields);
         }
         // The provider also changes its annotations with merge patches, which are recorded under another name.
         fields.retain(|it| !it.starts_with(".metadata.annotations"));

@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+pub(super) use formats::kubernetes::SYSTEM;
+use formats::kubernetes::{Collection, ObjectKey};
 use formats::node::{APPROVER_LEASE, DIGEST_ANNOTATION as DIGEST};
 use serde_json::{Value, json};
 use sha256::{Sha256, hex};
@@ -16,13 +18,12 @@ use sha256::{Sha256, hex};
 pub use self::edits::Edit;
 use super::ClusterSettings;
 use crate::control_plane::Cidr;
-use crate::kubernetes::ConfigMap;
+use crate::kubernetes::{ConfigMap, Metadata as _};
 
 /// Annotation with the name of the pool that keeps an add-on up to date.
 const OWNER: &str = "terraform-ha.io/pool";
 const RBAC: &str = "rbac.authorization.k8s.io";
 const TOKEN_GROUP: &str = "system:bootstrappers:kubeadm:default-node-token";
-pub(super) const SYSTEM: &str = "kube-system";
 /// Key of the kubeconfig in the ConfigMap of kube-proxy.
 pub(super) const KUBECONFIG: &str = "kubeconfig.conf";
 /// Key of the settings in the ConfigMap of kube-proxy.
@@ -31,12 +32,11 @@ pub(super) const PROXY_SETTINGS: &str = "config.conf";
 /// The desired state of a Kubernetes object.
 #[derive(Clone, Debug)]
 pub struct Object {
-    /// API path of the object.
-    pub path: String,
+    pub key: ObjectKey,
     /// Request body for server-side apply.
     pub body: Value,
-    /// The API path of the ConfigMap that must be written first. The pods that this object replaces would otherwise read the old one.
-    pub config: Option<String>,
+    /// The ConfigMap that must be written first. The pods that this object replaces would otherwise read the old one.
+    pub config: Option<ObjectKey>,
     /// The manual edit that applying this object keeps or overwrites. See [`Self::merged_with`].
     pub edit: Option<Edit>,
     title: String,
@@ -75,11 +75,9 @@ impl Object {
             (version.into(), kind.into(), name.into());
         let digest = digest(&body.to_string());
         body["metadata"]["annotations"][DIGEST] = digest.as_str().into();
-        let root = if version == "v1" { "api" } else { "apis" };
-        let scope =
-            if namespace.is_empty() { String::new() } else { format!("/namespaces/{namespace}") };
+        let namespace = Some(namespace).filter(|it| !it.is_empty());
         Self {
-            path: format!("/{root}/{version}{scope}/{}s/{name}", kind.to_lowercase()),
+            key: Collection::of_manifest(version, kind, namespace).object(name),
             body,
             config: None,
             edit: None,
@@ -116,7 +114,7 @@ impl Object {
 
     /// Makes this workload wait for the ConfigMap that its pods read.
     pub(super) fn reading(self, config: &Self) -> Self {
-        Self { config: Some(config.path.clone()), ..self }
+        Self { config: Some(config.key.clone()), ..self }
     }
 
     /// Returns the annotations of a pod template whose pods are replaced whenever this object changes.

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::kubernetes::{Pod, Status};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use crate::kubernetes::{Metadata as _, Pod, Status};
 
 /// Time after which the disruption budget of CoreDNS is ignored, because there may be no other node to run it.
 const DNS_BUDGET_TIMEOUT: Duration = Duration::from_secs(45);
@@ -45,7 +47,7 @@ pub struct Drain<'a> {
 }
 
 /// The next round of a drain.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Round<'a> {
     /// The node counts as drained.
     Finished,
@@ -127,12 +129,14 @@ impl Blocker {
 }
 
 fn why_it_stays(pod: &Pod, refusal: Option<&String>) -> String {
-    let (title, finalizers) = (pod.title(), &pod.metadata.finalizers);
+    let (title, finalizers) = (pod.title(), pod.metadata.finalizers.as_deref().unwrap_or_default());
     match (&pod.metadata.deletion_timestamp, refusal) {
         (Some(_), _) if !finalizers.is_empty() => {
             format!("The pod {title} is evicted, and has the finalizers {}", finalizers.join(", "))
         }
-        (Some(end), _) => format!("The pod {title} is evicted, and its grace period ends at {end}"),
+        (Some(Time(end)), _) => {
+            format!("The pod {title} is evicted, and its grace period ends at {end}")
+        }
         (None, Some(message)) => {
             format!("The eviction of {title} was refused: {}", message.trim_end_matches('.'))
         }
@@ -149,7 +153,7 @@ pub fn must_leave(pod: &Pod) -> bool {
 }
 
 fn is_dns(pod: &Pod) -> bool {
-    pod.metadata.namespace == "kube-system" && pod.metadata.label("k8s-app") == Some("kube-dns")
+    pod.metadata.namespace() == "kube-system" && pod.metadata.label("k8s-app") == Some("kube-dns")
 }
 
 impl DrainPolicy {
@@ -192,7 +196,7 @@ impl DrainPolicy {
             // The pod is deleted after the timeout, whatever prevents its eviction.
             _ if self.force && removal == Removal::Evict => Answer::Postponed,
             // The namespace controller is about to delete the pod.
-            403 if status.message.contains("because it is being terminated") => Answer::Postponed,
+            403 if status.causes.iter().any(|it| it == "NamespaceTerminating") => Answer::Postponed,
             500 if status.message.contains("more than one PodDisruptionBudget") => {
                 Answer::Blocked(Blocker::SeveralBudgets)
             }
@@ -207,8 +211,10 @@ impl DrainPolicy {
 
 #[cfg(test)]
 mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+
     use super::*;
-    use crate::kubernetes::{OwnerReference, Phase};
+    use crate::kubernetes::Phase;
 
     const PATIENT: DrainPolicy = DrainPolicy {
         timeout: Duration::from_secs(100),
@@ -223,29 +229,29 @@ mod tests {
         let owner = |kind: &str| {
             vec![OwnerReference {
                 kind: kind.to_owned(),
-                controller: true,
+                controller: Some(true),
                 ..OwnerReference::default()
             }]
         };
-        pod.metadata.name = name.into();
-        pod.metadata.owner_references = match name {
+        pod.metadata.name = Some(name.into());
+        pod.metadata.owner_references = Some(match name {
             "bare" | "bare-terminating" | "mirror" => Vec::new(),
             "daemon" => owner("DaemonSet"),
             "static" => owner("Node"),
             _ => owner("ReplicaSet"),
-        };
+        });
         if name.ends_with("terminating") {
-            pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".to_owned());
+            pod.metadata.deletion_timestamp = Some(Time("2026-01-01T00:00:00Z".parse().unwrap()));
         }
         if name.ends_with("dns") {
-            pod.metadata.labels.insert("k8s-app".to_owned(), "kube-dns".to_owned());
+            pod.metadata.labels = Some([("k8s-app".to_owned(), "kube-dns".to_owned())].into());
         }
         match name {
-            "dns" => pod.metadata.namespace = "kube-system".into(),
+            "dns" => pod.metadata.namespace = Some("kube-system".into()),
             "finished" => pod.status.phase = Phase::Succeeded,
             "mirror" => {
                 pod.metadata.annotations =
-                    [("kubernetes.io/config.mirror".to_owned(), "f00".to_owned())].into();
+                    Some([("kubernetes.io/config.mirror".to_owned(), "f00".to_owned())].into());
             }
             _ => {}
         }
@@ -256,10 +262,10 @@ mod tests {
         let parts: Vec<_> = match round {
             Round::Finished => return "finished".to_owned(),
             Round::Remove(pods) => {
-                pods.iter().map(|(pod, how)| format!("{how:?} {}", pod.metadata.name)).collect()
+                pods.iter().map(|(pod, how)| format!("{how:?} {}", pod.metadata.name())).collect()
             }
             Round::Blocked(pods, why) => {
-                pods.iter().map(|pod| format!("{why:?} {}", pod.metadata.name)).collect()
+                pods.iter().map(|pod| format!("{why:?} {}", pod.metadata.name())).collect()
             }
         };
         parts.join(", ")
@@ -315,7 +321,7 @@ mod tests {
     #[test]
     fn names_what_keeps_each_pod() {
         let (web, slow, mut held) = (pod("web"), pod("terminating"), pod("held-terminating"));
-        held.metadata.finalizers = vec!["example.test/backup".to_owned()];
+        held.metadata.finalizers = Some(vec!["example.test/backup".to_owned()]);
         let refusals =
             [(web.title(), "The disruption budget web-pdb needs 2 healthy pods.".to_owned())]
                 .into();
@@ -353,7 +359,9 @@ mod tests {
             (FORCED, Removal::Delete, 400, denied, rejected()),
             (FORCED, Removal::Delete, 409, "", Answer::Postponed),
         ] {
-            let status = Status { code, message: message.to_owned() };
+            let causes = (message == terminating).then(|| "NamespaceTerminating".to_owned());
+            let status =
+                Status { code, message: message.to_owned(), causes: Vec::from_iter(causes) };
             assert_eq!(policy.interpret(removal, &status), expected, "{policy:?} {status:?}");
         }
     }

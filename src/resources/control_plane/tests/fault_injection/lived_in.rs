@@ -67,6 +67,15 @@ async fn lists_all_refused_secrets_and_finishes_rotation_later() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn lists_more_secrets_than_one_connection_serves() {
+    let (machines, mut engine) = with_secrets(&plain("a1"), 450).await;
+    machines.programs().tenants.pages_per_connection = Some(2);
+    engine.apply(&machines, Some(&rotated("a1"))).await.unwrap();
+    assert!(!engine.warnings.contains(REWRITE_POSTPONED), "{}", engine.warnings);
+    assert_eq!(machines.programs().tenants.rewritten.len(), 450);
+}
+
+#[tokio::test(start_paused = true)]
 async fn postpones_rewrite_after_restore() {
     let (machines, mut engine) = with_secrets(&rotated("a1 b2"), 1).await;
     machines.programs().tenants.refused = names(0..1);

@@ -57,7 +57,7 @@ impl Objects {
             ("GET", NODES, _) => (200, json!({ "items": self.list(NODES) })),
             ("GET", "/api/v1/pods", _) => {
                 // A pod has the name of its node.
-                let node = query.split(['&', ',']).find_map(|it| it.split_once("spec.nodeName="));
+                let node = query.split('&').find_map(|it| it.split_once("spec.nodeName%3D"));
                 let pods = match node {
                     Some((_, node)) => {
                         let paths = [PODS, DAEMON_PODS].map(|it| format!("{it}/{node}"));

@@ -6,11 +6,12 @@ mod tests;
 
 use std::net::IpAddr;
 
+use formats::kubernetes::ObjectKey;
 use serde_json::{Value, json};
 
 pub use self::registration::{NodeRegistration, Registration, Taint, ZONE_LABEL};
 use crate::host::MachineId;
-use crate::kubernetes::{Metadata, api_types};
+use crate::kubernetes::{Metadata as _, ObjectMeta, all_nodes, api_types};
 use crate::node_pool::Cordon;
 
 /// Label with the name of the node's pool. Kubelets are not allowed to set labels with this prefix.
@@ -43,7 +44,7 @@ impl Drainer {
 api_types! {
     /// A Node object. The default value stands for an object that does not exist.
     pub struct Node {
-        pub metadata: Metadata,
+        pub metadata: ObjectMeta,
         spec: Spec,
         status: Status,
     }
@@ -85,6 +86,11 @@ api_types! {
 }
 
 impl Node {
+    /// Returns the place of a Node object.
+    pub fn key(name: &str) -> ObjectKey {
+        all_nodes().object(name)
+    }
+
     /// Returns the version that the kubelet has reported, such as `v1.34.4`.
     pub fn kubelet_version(&self) -> &str {
         &self.status.node_info.kubelet_version
@@ -106,7 +112,7 @@ impl Node {
 
     /// Returns the node's name in Kubernetes.
     pub fn name(&self) -> &str {
-        &self.metadata.name
+        self.metadata.name()
     }
 
     /// Returns the name of the pool that the node belongs to.
@@ -208,7 +214,7 @@ impl Node {
     /// Returns true if the API server has recorded that the cordon and the annotation of `by` come from different clients.
     fn has_foreign_cordon(&self, by: Drainer) -> bool {
         let note = format!("f:{}", by.annotation());
-        let fields = self.metadata.managed_fields.iter().map(|it| &it.fields_v1);
+        let fields = self.metadata.writers().map(|(_, fields)| fields);
         let mut cordons =
             fields.filter(|it| it["f:spec"]["f:unschedulable"].is_object()).peekable();
         cordons.peek().is_some()

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{Node, POOL_LABEL, UNINITIALIZED};
+use crate::kubernetes::Metadata as _;
 
 /// Annotation that lists the labels and taints that the pool has set, so that the pool never removes any others.
 const MANAGED: &str = "terraform-ha.io/managed";
@@ -117,7 +118,7 @@ impl Registration {
         let cloud =
             self.has_cloud_controller.then(|| Taint::new(UNINITIALIZED, "true", "NoSchedule"));
         let mut node = Node::default();
-        name.clone_into(&mut node.metadata.name);
+        node.metadata.name = Some(name.to_owned());
         node.spec.taints = merged(&self.startup_taints, cloud.as_slice());
 
         let mut object = node.register(self, address).unwrap_or_default();

@@ -45,8 +45,8 @@ fn reads_real_node() {
     assert!(node.has_reported("f8d5f794-e414-4882-a3d5-fccaf33350f2"));
     assert!(node.exists() && node.is_ready() && node.is_alive() && node.has_taint("spare"));
     assert_eq!(node.message(), "kubelet is posting ready status");
-    assert_eq!(node.metadata.resource_version, "1397");
-    assert_eq!(node.metadata.last_change(), Some("2026-12-26T14:39:40Z"));
+    assert_eq!(node.metadata.resource_version.as_deref(), Some("1397"));
+    assert_eq!(node.metadata.last_change().unwrap().0.to_string(), "2026-12-26T14:39:40Z");
     assert_eq!(node.cordon(Drainer::Pool), Cordon::None);
 }
 
