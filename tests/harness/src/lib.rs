@@ -22,6 +22,7 @@ pub mod directory;
 pub mod engine;
 pub mod gateway;
 pub mod guide;
+pub mod hand_made_api_server;
 pub mod hand_made_etcd;
 pub mod lab;
 pub mod lived_in;

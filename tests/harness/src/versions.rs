@@ -18,6 +18,8 @@ pub static KUBERNETES: Chosen = Chosen(LazyLock::new(|| {
 }));
 /// The newest supported release. Tests of upgrades need it as [`KUBERNETES`], and `make soak` selects it for them.
 pub const KUBERNETES_NEWEST: &str = env!("kubernetes.newest");
+/// A release of the oldest supported minor version.
+pub const KUBERNETES_OLDEST: &str = env!("kubernetes.oldest");
 /// The patch release before [`KUBERNETES_NEWEST`].
 pub const KUBERNETES_PREVIOUS_PATCH: &str = env!("kubernetes.previous-patch");
 /// A release of the minor version before [`KUBERNETES_NEWEST`].

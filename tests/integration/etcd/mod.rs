@@ -1,5 +1,6 @@
 //! End-to-end tests of etcd clusters with Terraform and OpenTofu, local hosts and real etcd.
 
+mod answers;
 mod backups;
 mod clocks;
 mod comparison;

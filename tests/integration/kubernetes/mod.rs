@@ -3,6 +3,7 @@
 mod load;
 mod local;
 
+mod answers;
 mod failures;
 mod lifecycle;
 mod minors;

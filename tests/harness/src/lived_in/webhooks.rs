@@ -1,4 +1,4 @@
-//! Validating webhooks on Secrets, Nodes and Leases, whose server runs in the test's process and allows every request.
+//! Validating webhooks on Secrets, Nodes and Leases, whose server runs in the test's process.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -27,7 +27,10 @@ pub const ON_LEASES: &str = "leases.example.test";
 /// The behaviour of the server.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum State {
+    /// It allows every request.
     Up,
+    /// It denies every request with status 409, which otherwise means a passing conflict.
+    Denying,
     /// It answers after this time. An API server waits for 10 s, the default.
     Slow(Duration),
     /// It closes each connection without an answer. The port stays bound, so that no other test can take it.
@@ -139,12 +142,12 @@ fn serve(stream: TcpStream, shared: &Shared) -> Option<()> {
 
         let state = *shared.state.lock().unwrap();
         match state {
-            State::Up => {}
+            State::Up | State::Denying => {}
             State::Slow(delay) => thread::sleep(delay),
             State::Down => return None,
         }
         let review: Value = serde_json::from_slice(&body).ok()?;
-        let response = json!({ "uid": review["request"]["uid"], "allowed": true });
+        let response = json!({ "uid": review["request"]["uid"], "allowed": state != State::Denying, "status": { "code": 409 } });
         let text = json!({ "apiVersion": review["apiVersion"], "kind": review["kind"], "response": response }).to_string();
         let answer = format!(
             "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{text}",

@@ -63,6 +63,21 @@ mod soak {
         assert!(failed.is_empty(), "failed checks: {failed:?}");
         eprintln!("{:.0?}: done", began.elapsed());
     }
+
+    #[test]
+    fn warns_of_missing_sandbox_image() {
+        let Some(lab) = Lab::with_nodes(2) else { return };
+        let on = Cluster::in_lab(lab, Engine::Tofu);
+        on.offer_of("node", KUBERNETES.as_str());
+        let mut env =
+            NodesEnv { on: &on, example: example(&on, DIRECTORY, &[("a", 0)]), pool: pool() };
+        let nodes = json!({ "w1": { "address": on.lab.address(1) } });
+        env.example.variables.insert("nodes", nodes.to_string());
+        // Nothing listens on this port of the worker.
+        (env.pool["registry"], env.pool["image_archives"]) = ("127.0.0.1:1".into(), json!([]));
+        let created = env.example().run_on_state("apply", &["-auto-approve"]).succeeds();
+        created.prints("Nodes cannot pull the sandbox image");
+    }
 }
 
 fn configure(env: &mut NodesEnv<'_>) {
