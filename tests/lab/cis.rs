@@ -14,7 +14,9 @@ mod soak {
         let Some(on) = Cluster::with_kubernetes(Engine::Tofu, 1) else { return };
         on.spec_control_plane(
             &[("a", 0)],
-            "anonymous_paths = []\nenable_admission_plugins = [\"AlwaysPullImages\"]",
+            r#"anonymous_paths = []
+            enable_admission_plugins = ["AlwaysPullImages"]
+            api_server = { extra_args = ["--service-account-extend-token-expiration=false"] }"#,
         );
         on.at.apply();
         run(
