@@ -74,9 +74,12 @@ mod soak {
         let nodes = json!({ "w1": { "address": on.lab.address(1) } });
         env.example.variables.insert("nodes", nodes.to_string());
         // Nothing listens on this port of the worker.
-        (env.pool["registry"], env.pool["image_archives"]) = ("127.0.0.1:1".into(), json!([]));
-        let created = env.example().run_on_state("apply", &["-auto-approve"]).succeeds();
-        created.prints("Nodes cannot pull the sandbox image");
+        (env.pool["registry"], env.pool["image_archives"]) = ("127.0.0.1:1".into(), Value::Null);
+        env.example().run_on_state("apply", &["-auto-approve"]).succeeds();
+        // Only a restart is followed by a test sandbox.
+        env.pool["kubelet"]["config"]["maxPods"] = 50.into();
+        let restarted = env.example().run_on_state("apply", &["-auto-approve"]).succeeds();
+        restarted.prints("Nodes cannot pull the sandbox image");
     }
 }
 
