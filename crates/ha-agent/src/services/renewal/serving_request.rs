@@ -117,15 +117,16 @@ pub(super) fn check(
 ) -> Result<(), String> {
     let is_plain =
         |text: &str| text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.:".contains(&it));
-    let (spec, user) = (&request.spec, request.spec.username.as_deref().unwrap_or_default());
-    let name = user
-        .strip_prefix("system:node:")
-        .filter(|_| spec.groups.iter().flatten().any(|it| it == "system:nodes"));
+    let spec = &request.spec;
+    let user = spec.username.as_deref().unwrap_or_default();
+    let is_in_node_group = spec.groups.iter().flatten().any(|it| it == "system:nodes");
+    let name = user.strip_prefix("system:node:").filter(|_| is_in_node_group);
     let name = name.ok_or("the requesting user is not a node")?;
     let (own, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|it| it.name == name);
     let own = own.first().ok_or("the requesting node is not registered")?;
     // The request's name becomes part of a URL.
-    if !request.metadata.name.as_deref().is_some_and(is_plain) {
+    let request_name = request.metadata.name.as_deref().unwrap_or_default();
+    if request_name.is_empty() || !is_plain(request_name) {
         return Err("the request's name has characters that kubelets do not use".to_owned());
     }
     if !spec.usages.iter().flatten().all(|it| USAGES.contains(&it.as_str())) {
@@ -287,6 +288,7 @@ mod tests {
             ("/spec/usages", json!(["server auth", "client auth"])),
             ("/spec/request", json!("AAAA")),
             ("/metadata/name", json!("a?b")),
+            ("/metadata/name", json!("")),
         ] {
             let mut request = request("a", "10.0.0.1");
             *request.pointer_mut(path).unwrap() = value;
