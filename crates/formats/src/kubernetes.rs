@@ -1,4 +1,4 @@
-//! The places of objects in the Kubernetes API.
+//! The API paths of Kubernetes objects, which are derived from their kinds.
 
 use std::fmt;
 
@@ -8,11 +8,11 @@ use kube_core::{ApiResource, DynamicObject, GroupVersionKind, Resource};
 /// The namespace of Kubernetes' own components.
 pub const SYSTEM: &str = "kube-system";
 
-/// The objects of one kind, in one namespace or in the whole cluster.
+/// The API path that lists one kind of object, such as `/api/v1/nodes` or `/api/v1/namespaces/shop/pods`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Collection(String);
 
-/// The place of one object. It is displayed as its path.
+/// Identifies one object by its collection and its name. Displays as its API path, such as `/api/v1/nodes/w1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectKey {
     pub collection: Collection,
@@ -40,7 +40,7 @@ impl Collection {
         Self(DynamicObject::url_path(&resource, namespace))
     }
 
-    /// Returns the place of the object `name`.
+    /// Returns the key of the object `name`.
     pub fn object(self, name: &str) -> ObjectKey {
         ObjectKey { collection: self, name: name.to_owned() }
     }

@@ -36,7 +36,7 @@ api_types! {
 }
 
 impl Extension {
-    /// Returns the collections of the webhook configurations.
+    /// Returns the API paths that list mutating and validating webhook configurations.
     pub fn webhook_collections() -> [Collection; 2] {
         [
             Collection::all::<MutatingWebhookConfiguration>(),
@@ -44,7 +44,7 @@ impl Extension {
         ]
     }
 
-    /// Returns the collections of all extensions.
+    /// Returns the API paths that list webhook configurations and aggregated APIs.
     pub fn collections() -> [Collection; 3] {
         let [mutating, validating] = Self::webhook_collections();
         [mutating, validating, Collection::all::<APIService>()]

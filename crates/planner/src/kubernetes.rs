@@ -156,12 +156,12 @@ impl Metadata for ObjectMeta {
 }
 
 impl ConfigMap {
-    /// Returns the place of a ConfigMap.
+    /// Returns the key of a ConfigMap.
     pub fn key(namespace: &str, name: &str) -> ObjectKey {
         Collection::within::<core::v1::ConfigMap>(namespace).object(name)
     }
 
-    /// Returns the place of the ConfigMap of kube-proxy.
+    /// Returns the key of the ConfigMap of kube-proxy.
     pub fn of_kube_proxy() -> ObjectKey {
         Self::key(SYSTEM, "kube-proxy")
     }
@@ -173,7 +173,7 @@ impl Pod {
         format!("{}/{}", self.metadata.namespace(), self.metadata.name())
     }
 
-    /// Returns the place of the pod.
+    /// Returns the key of the pod.
     pub fn key(&self) -> ObjectKey {
         Collection::within::<core::v1::Pod>(self.metadata.namespace()).object(self.metadata.name())
     }
@@ -216,12 +216,12 @@ impl Pod {
 }
 
 impl DaemonSet {
-    /// Returns the place of a DaemonSet.
+    /// Returns the key of a DaemonSet.
     pub fn key(namespace: &str, name: &str) -> ObjectKey {
         Collection::within::<apps::v1::DaemonSet>(namespace).object(name)
     }
 
-    /// Returns the place of the DaemonSet of kube-proxy.
+    /// Returns the key of the DaemonSet of kube-proxy.
     pub fn of_kube_proxy() -> ObjectKey {
         Self::key(SYSTEM, "kube-proxy")
     }

@@ -8,12 +8,16 @@ use k8s_openapi::api::rbac::v1::{
     self as rbac, ClusterRole, ClusterRoleBinding, PolicyRule, RoleRef,
 };
 use kube_client::ResourceExt as _;
+use kube_client::api::ObjectMeta;
 use serde_json::json;
 
-use super::objects::named;
 use super::{Api, CallError, Request};
 
 const ADMIN_ROLE: &str = "cluster-admin";
+
+fn named(name: &str) -> ObjectMeta {
+    ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() }
+}
 
 impl Api {
     /// Returns true if the binding exists. A 403 response counts as absent, because it shows that the binding does not apply to this
@@ -35,8 +39,8 @@ impl Api {
     /// A request fails, or the existing binding grants a different role.
     #[boxed]
     pub async fn bind(&self, binding: &Binding) -> Result<bool, CallError> {
-        let (key, call) =
-            (binding.key(), format!("create the ClusterRoleBinding {}", binding.name));
+        let key = binding.key();
+        let call = format!("create the ClusterRoleBinding {}", binding.name);
         let send = async |request: Request<'_>| {
             Ok::<_, CallError>(self.send(request.build(&key)).await?.called(&call))
         };
@@ -52,7 +56,8 @@ impl Api {
             let status = StatusCode::CONFLICT;
             return Err(CallError::Status { call, status, reported, causes: Vec::new() });
         }
-        let (own, mut subjects) = (binding.subject(), existing.subjects.unwrap_or_default());
+        let own = binding.subject();
+        let mut subjects = existing.subjects.unwrap_or_default();
         if subjects.iter().any(|it| it.kind == own.kind && it.name == own.name) {
             return Ok(false);
         }

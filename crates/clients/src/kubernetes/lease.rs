@@ -10,7 +10,7 @@ use futures_util::stream::BoxStream;
 use k8s_openapi::api::coordination::v1 as api;
 use k8s_openapi::jiff::fmt::rfc2822::DateTimeParser;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use kube_client::api::{GetParams, Patch, PatchParams, WatchEvent};
+use kube_client::api::{Patch, PatchParams, WatchEvent};
 use serde::de::IgnoredAny;
 use serde_json::json;
 use tokio::time::timeout;
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use super::exchange::get;
 use super::{Api, CallError, PROBE_TIMEOUT, Request};
 
-/// Returns the place of a Lease in `kube-system`.
+/// Returns the key of a Lease in `kube-system`.
 pub fn lease_key(name: &str) -> ObjectKey {
     Collection::within::<api::Lease>(SYSTEM).object(name)
 }
@@ -107,8 +107,7 @@ impl Api {
     #[boxed]
     pub async fn lease(&self, component: &str) -> Result<Option<Lease>, CallError> {
         let call = format!("read the Lease of {component}");
-        let request =
-            lease_key(component).collection.requests().get(component, &GetParams::default());
+        let request = Request::Get.build(&lease_key(component));
         let answer = self.send(request).await?.called(&call);
         // The server's own clock decides on the expiry, because other clocks may be wrong.
         let now =
@@ -154,8 +153,8 @@ impl Api {
     /// The request fails or is refused.
     #[boxed]
     pub async fn try_lease_write(&self, component: &str) -> Result<(), CallError> {
-        let (requests, dry_run) =
-            (lease_key(component).collection.requests(), PatchParams::default().dry_run());
+        let requests = lease_key(component).collection.requests();
+        let dry_run = PatchParams::default().dry_run();
         let answer =
             self.send(requests.patch(component, &dry_run, &Patch::Merge(json!({})))).await?;
         answer.parse_found::<IgnoredAny>().map(drop)

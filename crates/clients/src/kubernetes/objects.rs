@@ -5,7 +5,6 @@ use formats::kubernetes::{Collection, ObjectKey};
 use formats::stored_object::FIELD_MANAGER;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube_client::api::{
     DeleteParams, GetParams, ListParams, ObjectList, Patch, PatchParams, PostParams, Preconditions,
     WatchEvent, WatchParams,
@@ -40,8 +39,10 @@ pub enum Request<'a> {
 
 impl Request<'_> {
     pub(super) fn build(self, key: &ObjectKey) -> Built {
-        let (requests, name) = (key.collection.requests(), &key.name);
-        let (post, merge) = (PostParams::default(), PatchParams::default());
+        let requests = key.collection.requests();
+        let name = &key.name;
+        let post = PostParams::default();
+        let merge = PatchParams::default();
         let deletion = |uid: Option<&str>| DeleteParams {
             preconditions: uid
                 .map(|it| Preconditions { uid: Some(it.to_owned()), resource_version: None }),
@@ -70,11 +71,6 @@ impl Request<'_> {
             }
         }
     }
-}
-
-/// Returns the metadata of a new object.
-pub(super) fn named(name: &str) -> ObjectMeta {
-    ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() }
 }
 
 fn selector_of(key: &ObjectKey) -> String {
@@ -137,7 +133,8 @@ impl Api {
         selection: ListParams,
         reduce: impl Fn(T) -> Kept,
     ) -> Result<Vec<Kept>, CallError> {
-        let (mut all, mut params) = (Vec::new(), selection.limit(PAGE_SIZE));
+        let mut all = Vec::new();
+        let mut params = selection.limit(PAGE_SIZE);
         loop {
             let answer = self.send(collection.requests().list(&params)).await?;
             let Some(page) = answer.parse_found::<ObjectList<T>>()? else { return Ok(all) };

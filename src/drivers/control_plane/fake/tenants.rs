@@ -120,7 +120,8 @@ impl Tenants {
     /// Returns a page of the Secrets. The Secret `a/b` stands for those of the simulation itself.
     pub(super) fn secret_list(&self, query: &str) -> String {
         let number = |key: &str| query.split('&').find_map(|it| it.strip_prefix(key)?.parse().ok());
-        let (first, limit) = (number("continue=").unwrap_or(0), number("limit=").unwrap());
+        let first = number("continue=").unwrap_or(0);
+        let limit = number("limit=").unwrap();
         let item = |namespace: &str, name: &str| json!({"metadata": {"namespace": namespace, "name": name}});
         let mut items = vec![item("a", "b")];
         items.extend(self.secrets.iter().map(|name| item("shop", name)));

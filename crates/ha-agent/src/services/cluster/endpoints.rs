@@ -148,7 +148,9 @@ impl Written {
 
 impl Keeper<'_> {
     async fn session(&mut self, api: &Api) -> Result<(), Box<dyn Error>> {
-        let (began, slice_key, endpoints_key) = (Instant::now(), api_slice(), api_endpoints());
+        let slice_key = api_slice();
+        let endpoints_key = api_endpoints();
+        let began = Instant::now();
         while began.elapsed() < MAX_SESSION_AGE {
             let (slice, version) = api.get_for_watch(&slice_key).await?;
             let published = slice_addresses(&slice.unwrap_or_default());

@@ -7,12 +7,12 @@ use formats::kubernetes::{Collection, ObjectKey};
 use k8s_openapi::api::core::v1::Endpoints;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 
-/// Returns the place of the Service's EndpointSlice.
+/// Returns the key of the Service's EndpointSlice.
 pub(crate) fn api_slice() -> ObjectKey {
     Collection::within::<EndpointSlice>("default").object("kubernetes")
 }
 
-/// Returns the place of the Service's Endpoints.
+/// Returns the key of the Service's Endpoints.
 pub(super) fn api_endpoints() -> ObjectKey {
     Collection::within::<Endpoints>("default").object("kubernetes")
 }

@@ -56,7 +56,7 @@ pub struct AddonVersions {
 }
 
 impl AddonVersions {
-    /// Returns the places of the DaemonSet of kube-proxy and the Deployment of CoreDNS.
+    /// Returns the keys of the DaemonSet of kube-proxy and the Deployment of CoreDNS.
     pub fn keys() -> [ObjectKey; 2] {
         [DaemonSet::of_kube_proxy(), Collection::within::<Deployment>(SYSTEM).object("coredns")]
     }

@@ -129,7 +129,8 @@ impl Blocker {
 }
 
 fn why_it_stays(pod: &Pod, refusal: Option<&String>) -> String {
-    let (title, finalizers) = (pod.title(), pod.metadata.finalizers.as_deref().unwrap_or_default());
+    let title = pod.title();
+    let finalizers = pod.metadata.finalizers.as_deref().unwrap_or_default();
     match (&pod.metadata.deletion_timestamp, refusal) {
         (Some(_), _) if !finalizers.is_empty() => {
             format!("The pod {title} is evicted, and has the finalizers {}", finalizers.join(", "))

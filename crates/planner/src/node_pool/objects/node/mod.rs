@@ -86,7 +86,7 @@ api_types! {
 }
 
 impl Node {
-    /// Returns the place of a Node object.
+    /// Returns the key of a Node object.
     pub fn key(name: &str) -> ObjectKey {
         all_nodes().object(name)
     }
