@@ -77,6 +77,7 @@ resource "ha_etcd_cluster" "this" {
 
   restore             = var.restore
   lost_hosts          = var.lost_hosts
+  lost_control_planes = var.lost_control_planes
   deletion_protection = var.deletion_protection
   on_destroy          = var.on_destroy
   timeouts            = var.etcd_timeouts

@@ -161,6 +161,12 @@ variable "lost_hosts" {
   nullable    = false
 }
 
+variable "lost_control_planes" {
+  description = "Names of other control planes that have used this etcd cluster and are gone for good. A destroy and a restore go on without them."
+  type        = set(string)
+  default     = null
+}
+
 variable "deletion_protection" {
   description = "If `true`, the etcd cluster and the control plane cannot be destroyed, and so neither can the module. A host without `instance_id` whose address becomes unknown counts as destroyed, and a plan that would lose too many is refused. Workers and node pools can still be removed, and are drained first."
   type        = bool
@@ -1080,6 +1086,8 @@ variable "restore" {
     directory                = optional(string)
     snapshot                 = optional(string)
     cluster_resource         = optional(string)
+    clone_of                 = optional(string)
+    control_planes           = optional(set(string))
     allow_missing_checksum   = optional(bool)
     allow_unreadable_secrets = optional(bool)
     discard_current_data     = optional(bool)

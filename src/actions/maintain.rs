@@ -22,7 +22,7 @@ model! {
     /// Runs a command on some hosts, reboots them, or both, one host at a time and with the steps of `ha_maintenance`.
     /// `terraform-provider-ha maintain` does the same without Terraform.
     ///
-    /// Pass all layers that the cluster has: only their services are handed over and stopped first.
+    /// Pass all layers that the cluster has, so that each of them is healthy before a host is taken out of service.
     pub(crate) struct MaintainModel {
         /// Names of the hosts, in the order in which they are maintained.
         hosts: Value<Vec<String>> = required().check(not_empty()),

@@ -14,7 +14,7 @@ use tfplugin::value::Datum;
 
 use crate::drivers::operation::{Cluster, Operation, perform};
 use crate::engine::{self, ApprovedChanges, Run};
-use crate::lifecycle::operation::{check, failure};
+use crate::lifecycle::operation::{add_neighbours, check, failure};
 use crate::provider::{Client, Ha, Unresolved};
 use crate::reports::explain::run;
 use crate::resources::maintenance::layers::Layers;
@@ -64,10 +64,11 @@ impl<A: OperationAction> Action for Thin<A> {
         progress: Progress,
         context: &Context,
     ) -> Diagnostics {
-        let (cluster, operation) = match prepare::<A>(client, &config) {
+        let (mut cluster, operation) = match prepare::<A>(client, &config) {
             Ok(prepared) => prepared,
             Err(unresolved) => return unresolved.into_error().into(),
         };
+        add_neighbours(&mut cluster, &operation, client).await;
         let context = Context::new(context.cancelled().clone(), A::timeout(&config));
         let progress = engine::Progress::to(move |line| progress.report(line));
         let run = Run { progress: progress.clone(), ..run(&context, ApprovedChanges::default()) };

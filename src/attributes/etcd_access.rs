@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use planner::etcd::ClusterName;
+use sha256::Sha256;
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::model;
 use tfplugin::model::same_duration;
@@ -33,8 +34,19 @@ model! {
         hosts: Value<BTreeMap<String, EtcdAccessHostModel>> = required().check(not_empty()),
         /// Generation of the last restore, or 0 if the cluster was never restored.
         generation: Value<i64> = optional(),
+        /// `restore.clone_of` of the last restore. Null unless that restore made the cluster a clone.
+        clone_of: Value<String> = optional(),
         /// Election timeout of the members. Null unless it exceeds the 2 s for which an API server waits for etcd by default.
         election_timeout: Value<Duration> = optional().same_when(same_duration),
+    }
+}
+
+impl EtcdAccessModel {
+    /// Returns a number that identifies the last restore among those of all clusters, if that restore made a clone. Keyrings store it.
+    pub(crate) fn clone_number(&self) -> Option<u64> {
+        self.clone_of.known()?;
+        let restore = format!("{}/{}", self.id.or_default(), self.generation.or_default());
+        Sha256::digest(restore).first_chunk().copied().map(u64::from_be_bytes)
     }
 }
 

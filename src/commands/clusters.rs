@@ -6,7 +6,7 @@ use std::io;
 use serde::Serialize;
 
 use super::knowledge::Knowledge;
-use super::knowledge::selection::{self, cluster_name};
+use super::knowledge::selection::{self, Entries};
 use super::status::{LAYERS, position};
 use super::terminal::{Format, table};
 use crate::provider::inventory::Known;
@@ -30,10 +30,10 @@ struct Layer {
     hosts: BTreeMap<String, String>,
 }
 
-pub(super) fn listings(entries: Vec<Known>) -> Vec<Listing> {
-    let listing = |mut entries: Vec<Known>| {
+pub(super) fn listings(clusters: Vec<Entries>) -> Vec<Listing> {
+    let listing = |mut entries: Entries| {
+        let name = selection::name(&entries).to_owned();
         entries.sort_by_key(position);
-        let main = entries.iter().find(|known| known.endpoint().is_some()).or(entries.first())?;
         let layer = |known: &Known| Layer {
             resource: known.resource.clone(),
             name: known.name().to_owned(),
@@ -42,13 +42,13 @@ pub(super) fn listings(entries: Vec<Known>) -> Vec<Listing> {
                 .map(|(name, address)| (name.to_owned(), address.to_owned()))
                 .collect(),
         };
-        Some(Listing {
-            name: cluster_name(main).to_owned(),
-            endpoint: main.endpoint().map(str::to_owned),
+        Listing {
+            name,
+            endpoint: entries.iter().find_map(Known::endpoint).map(str::to_owned),
             layers: entries.iter().map(layer).collect(),
-        })
+        }
     };
-    selection::clusters(entries).into_iter().filter_map(listing).collect()
+    clusters.into_iter().map(listing).collect()
 }
 
 pub(super) fn text(listings: &[Listing]) -> String {
@@ -84,18 +84,22 @@ impl Layer {
 }
 
 pub(super) fn list(format: &Format) -> io::Result<String> {
-    let listings = listings(Knowledge::of_user()?.inventory.all()?);
+    let listings = listings(selection::clusters(&Knowledge::of_user()?.inventory.all()?));
     let none = "No cluster is known. `terraform-provider-ha connect HOST` adds one.";
     format.choose(&listings, if listings.is_empty() { none.to_owned() } else { text(&listings) })
 }
 
 pub(super) fn forget(name: &str, format: &Format) -> io::Result<String> {
     let knowledge = Knowledge::of_user()?;
-    let entries = selection::select(knowledge.known()?, Some(name))?;
-    for known in &entries {
+    let all = knowledge.known()?;
+    let forgotten = selection::named(&all, Some(name))?;
+    let mut others = selection::clusters(&all);
+    others.retain(|cluster| !forgotten.contains(cluster));
+    let is_shared = |known: &Known| others.iter().flatten().any(|other| other.is(known));
+    for known in forgotten.iter().flatten().filter(|known| !is_shared(known)) {
         knowledge.forget(known);
     }
-    let listings = listings(entries);
+    let listings = listings(forgotten);
     let text = format!(
         "{}\n\nThis machine has forgotten the cluster. Its hosts are unchanged.",
         text(&listings)

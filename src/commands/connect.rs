@@ -8,7 +8,7 @@ use planner::health::CommonCause;
 use serde_json::{Value as Json, json};
 
 use super::clusters::{self, Listing};
-use super::knowledge::Knowledge;
+use super::knowledge::{Knowledge, selection};
 use super::ssh_options::{HEADING, SshOptions};
 use super::terminal::{Format, say};
 use crate::lifecycle::import::host_of;
@@ -63,7 +63,7 @@ pub(super) async fn run(arguments: &Arguments) -> io::Result<String> {
     for cause in causes {
         say(&format!("Warning: cannot ask {cause}."));
     }
-    let listings: Vec<Listing> = clusters::listings(discovered.entries);
+    let listings: Vec<Listing> = clusters::listings(selection::clusters(&discovered.entries));
     let next = "Next, run `terraform-provider-ha status`. To add a node pool or a load balancer that is not listed, connect to one of its hosts.";
     arguments.format.choose(&listings, format!("{}\n\n{next}", clusters::text(&listings)))
 }

@@ -144,10 +144,7 @@ async fn endpoint(
 async fn control_plane(knowledge: &Knowledge, name: Option<&str>) -> io::Result<Known> {
     let mut entries = knowledge.cluster(name).await?;
     entries.retain(|known| known.endpoint().is_some());
-    if 1 < entries.len() {
-        entries.retain(|known| Some(known.name()) == name);
-    }
-    let text = "The cluster has no control plane, or several. Name one with --cluster.";
+    let text = "The cluster has no control plane. `terraform-provider-ha clusters` lists the names for --cluster.";
     entries.pop().ok_or_else(|| io::Error::other(text))
 }
 

@@ -10,6 +10,7 @@ use host::messages::FactsRequest;
 use host::{Host, HostError};
 use planner::etcd::ClusterName;
 use planner::health::{Space, Unusable};
+use planner::unit_name::Program;
 
 use super::journal::Journal;
 use crate::drivers::ca_rotation::read_text;
@@ -98,7 +99,7 @@ pub(super) async fn spaces(
         };
         let address =
             access.members.get(&key).ok_or_else(|| failed("the host has no member".to_owned()))?;
-        let units = vec![format!("etcd-{}.service", access.name)];
+        let units = vec![Program::Etcd.of(&access.name).to_string()];
         let credentials = credentials
             .as_ref()
             .ok_or_else(|| failed("no host signed a client certificate".to_owned()))?;

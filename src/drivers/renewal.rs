@@ -49,12 +49,17 @@ impl Renewal<'_> {
         unit(&self.of)
     }
 
+    pub(super) fn program(&self) -> String {
+        AgentService::RENEWAL.program(self.binaries, Some(&self.of))
+    }
+
     /// Returns the change that the host needs.
     pub(super) async fn observe(&self, host: &Host, hosts: &Hosts) -> Result<Change, HostError> {
         let service = InlineService {
             kind: &AgentService::RENEWAL,
             name: name(&self.of),
             description: format!("Renewal of the certificates of {}", self.of),
+            owner: self.of.clone(),
             binaries: self.binaries,
             root: self.root,
             settings: self.settings.clone(),

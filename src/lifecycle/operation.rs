@@ -11,7 +11,10 @@ use tfplugin::path::Path;
 use crate::drivers::local_file::NewFile;
 use crate::drivers::operation::maintenance::Request;
 use crate::drivers::operation::{Cluster, Operation, Outcome, SnapshotRequest};
+use crate::drivers::records::HostObject;
 use crate::engine::Stopped;
+use crate::provider::Client;
+use crate::provider::host_model::{HostModel, target};
 use crate::reports::explain::refused;
 use crate::reports::unusable_hosts::with_causes;
 
@@ -106,6 +109,20 @@ pub(crate) fn check(cluster: &Cluster, operation: &Operation) -> Result<(), Diag
         }
         _ => Ok(()),
     }
+}
+
+/// Adds the layers of other clusters that an operation must protect. Their records supply only addresses and names of users and
+/// connections, so that no record can make the provider accept a host key.
+pub(crate) async fn add_neighbours(cluster: &mut Cluster, operation: &Operation, client: &Client) {
+    let connect = |name: &str, recorded: &HostObject| {
+        let with_connection = |connection: Option<String>| {
+            let host = HostObject { host_key: None, connection, ..recorded.clone() };
+            target(&HostModel::from_stored(&host).ok()?, name, &Path::root("hosts"), client, None)
+                .ok()
+        };
+        with_connection(recorded.connection.clone()).or_else(|| with_connection(None))
+    };
+    Box::pin(cluster.add_neighbours(operation, connect)).await;
 }
 
 /// Describes the steps of an operation. Their order among the hosts depends on what the operation finds.

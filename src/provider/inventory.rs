@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use planner::operation::Role;
@@ -19,7 +20,7 @@ use tfplugin::serve::state_directory;
 use super::host_key_pins::HostKeyPins;
 use super::stored_access::StoredAccess;
 use crate::drivers::local_file::{create_file, remove_file, replace_file};
-use crate::drivers::records::HostObject;
+use crate::drivers::records::{HostObject, References};
 use crate::engine::FleetKey;
 use crate::engine::record::Record;
 
@@ -45,6 +46,9 @@ pub(crate) struct Known {
     /// The resource's attribute `access`. For a resource without that attribute, an object with `name` and `hosts` in the same form, and
     /// with `cluster`.
     pub(crate) access: StoredAccess,
+    /// The resources that this one uses. Empty in the entries of releases up to febfdc63, until a command has asked the hosts.
+    #[serde(default, skip_serializing_if = "References::is_empty")]
+    pub(crate) references: References,
 }
 
 impl Known {
@@ -56,6 +60,37 @@ impl Known {
     /// Returns the name of the etcd cluster of a backup, or of the control plane of a node pool.
     pub(crate) fn cluster(&self) -> Option<&str> {
         self.access.cluster.as_deref()
+    }
+
+    /// Returns the name of a layer, or that of the layer to which a backup or a node pool belongs.
+    pub(crate) fn cluster_name(&self) -> &str {
+        self.cluster().unwrap_or(self.name())
+    }
+
+    /// Returns true if both entries describe the same resource.
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        self.resource == other.resource && self.id == other.id
+    }
+
+    /// Returns true if this resource refers to `other`. An entry without references is taken to refer to the resource of its name.
+    pub(crate) fn uses(&self, other: &Self) -> bool {
+        match (self.resource.as_str(), other.role()) {
+            ("ha_control_plane" | "ha_etcd_backup", Some(Role::Etcd))
+            | ("ha_node_pool", Some(Role::ControlPlane)) => match &self.references.id {
+                Some(id) => plain_id(id) == other.id,
+                None => self.cluster_name() == other.name(),
+            },
+            ("ha_load_balancer", Some(Role::ControlPlane)) => {
+                other.servers().any(|server| self.references.backends.contains(&server))
+            }
+            _ => false,
+        }
+    }
+
+    /// Lists the addresses of a control plane's API servers.
+    fn servers(&self) -> impl Iterator<Item = SocketAddr> {
+        let hosts = self.access.hosts.values();
+        hosts.filter_map(|host| Some(SocketAddr::new(host.serving_ip()?, self.access.port?)))
     }
 
     /// Returns the endpoint of a control plane.
@@ -179,6 +214,7 @@ impl Inventory {
         resource: &str,
         id: &str,
         access: Json,
+        references: References,
         host_keys: &BTreeMap<FleetKey, String>,
     ) {
         let mut access = match StoredAccess::try_from(access) {
@@ -202,7 +238,7 @@ impl Inventory {
             }
         }
         let (resource, provider) = (resource.to_owned(), self.provider.clone());
-        let known = Known { resource, provider, access, ..Known::default() };
+        let known = Known { resource, provider, access, references, ..Known::default() };
         if before.as_ref() != Some(&known)
             && let Err(error) = write(&path, &known)
         {
@@ -302,7 +338,7 @@ mod tests {
         let inventory = Inventory::new(home.path(), Json::Null);
         let key_after = |id: &str, shown: &BTreeMap<FleetKey, String>| {
             let access = json!({"hosts": {"a": {"host": {"address": "h", "instance_id": id}}}});
-            inventory.keep("ha_etcd_cluster", "1", access, shown);
+            inventory.keep("ha_etcd_cluster", "1", access, References::default(), shown);
             inventory.all().unwrap()[0].access.json()["hosts"]["a"]["host"]["host_key"].clone()
         };
         assert_eq!(key_after("old", &BTreeMap::from([("a".into(), PIN.to_owned())])), PIN);
@@ -322,7 +358,7 @@ mod tests {
         let shown = BTreeMap::from([("a".into(), PIN.to_owned())]);
         // The second time, the host does not answer.
         for shown in [shown, BTreeMap::new()] {
-            inventory.keep("ha_etcd_cluster", "1-a", access.clone(), &shown);
+            inventory.keep("ha_etcd_cluster", "1-a", access.clone(), References::default(), &shown);
         }
         let all = inventory.all().unwrap();
         let [known] = all.as_slice() else { panic!("{all:?}") };

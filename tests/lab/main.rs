@@ -44,6 +44,7 @@ mod migration;
 mod mishaps;
 mod moves;
 mod needrestart;
+mod neighbours;
 mod nodes;
 mod operations;
 mod platforms;

@@ -41,7 +41,7 @@ mod soak {
         at.plan().run.never_prints(PENDING);
 
         // An update of the provider replaces the program of the running etcd proxy.
-        lab.ssh(0, "cd /usr/local/lib/ha/etcd-proxy && cp ha-agent new && mv new ha-agent");
+        lab.ssh(0, "cd /usr/local/lib/ha/etcd-proxy-prod && cp ha-agent new && mv new ha-agent");
         let kept = "haproxy-prod keepalived-prod kube-etcd-proxy-prod";
         let before = pids(kept);
         lab.ssh(0, UPDATE_LIBC);

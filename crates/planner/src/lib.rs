@@ -31,6 +31,7 @@ mod text;
 pub mod trial;
 pub mod undecryptable;
 mod unit_hint;
+pub mod unit_name;
 pub mod yaml;
 pub mod zones;
 

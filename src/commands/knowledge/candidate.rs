@@ -126,7 +126,7 @@ impl Candidate {
     }
 }
 
-fn hosts_of(entry: &Known) -> Vec<NamedHost> {
+pub(super) fn hosts_of(entry: &Known) -> Vec<NamedHost> {
     let mut hosts = Vec::new();
     for (name, listed) in &entry.access.hosts {
         let login = Login::new(&entry.provider, listed.host.clone());

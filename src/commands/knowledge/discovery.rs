@@ -31,7 +31,7 @@ impl<'a> Discovery<'a> {
     pub(super) fn from_entries(knowledge: &'a Knowledge, entries: &[Known]) -> Self {
         let candidates: Vec<Candidate> = entries.iter().map(Candidate::from_entry).collect();
         let hosts = candidates.iter().flat_map(|candidate| &candidate.hosts);
-        let logins = hosts.map(|host| host.login.clone()).collect();
+        let logins = hosts.map(|host| host.login.clone()).chain(knowledge.logins()).collect();
         Self {
             command_line_hosts: Vec::new(),
             candidates,

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use super::answers::Answers;
 use super::candidate::Candidate;
 use super::members::{Member, current_members};
-use crate::drivers::records::{AccessObject, AnyRecord, HostEntries};
+use crate::drivers::records::{AccessObject, AnyRecord, HostEntries, References};
 use crate::drivers::{control_plane, etcd};
 use crate::engine::record::Record;
 use crate::engine::{Fleet, FleetKey};
@@ -32,6 +32,7 @@ pub(super) async fn current_entry(candidate: &Candidate, answers: &Answers<'_>) 
         resource: format!("ha_{}", current.kind),
         provider: members.values().next()?.host.login.provider.clone(),
         access: access(candidate, current, &members, answers).await?.into(),
+        references: References::of(current),
     })
 }
 

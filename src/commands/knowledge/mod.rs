@@ -17,18 +17,22 @@ pub(super) mod selection;
 mod tests;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use host::Target;
 use planner::health::Unusable;
 use serde_json::Value as Json;
 use tfplugin::diagnostics::Diagnostics;
+use tfplugin::path::Path;
 
+use self::candidate::hosts_of;
 use self::discovery::Discovery;
 use self::login::Login;
 use crate::drivers::local_file::remove_file;
 use crate::drivers::records::HostObject;
+use crate::provider::host_model::{HostModel, target};
 use crate::provider::inventory::{Inventory, Known};
 use crate::provider::{Client, from_saved_settings};
 
@@ -37,6 +41,8 @@ pub(super) struct Knowledge {
     pub(super) inventory: Inventory,
     /// One client for each set of login settings, so that a dead host is waited for only once.
     clients: RefCell<BTreeMap<String, Arc<Client>>>,
+    /// The entries that this command has built, including those of neighbouring clusters.
+    discovered: RefCell<Vec<Known>>,
     /// True if the user may be asked about an unknown host key. Otherwise such a host counts as unreachable.
     may_ask: bool,
 }
@@ -50,7 +56,16 @@ pub(super) struct Discovered {
 
 impl Knowledge {
     pub(super) fn of_user() -> io::Result<Self> {
-        Ok(Self { inventory: Inventory::of_user()?, clients: RefCell::default(), may_ask: true })
+        Ok(Self::new(Inventory::of_user()?))
+    }
+
+    fn new(inventory: Inventory) -> Self {
+        Self {
+            inventory,
+            clients: RefCell::default(),
+            discovered: RefCell::default(),
+            may_ask: true,
+        }
     }
 
     /// Disables questions about host keys, for a command whose output the user may not see.
@@ -78,48 +93,62 @@ impl Knowledge {
 
     /// Returns the current entries of the cluster with this name, or of the only one.
     pub(super) async fn cluster(&self, name: Option<&str>) -> io::Result<Vec<Known>> {
-        let entries = self.update(selection::select(self.known()?, name)?).await;
-        selection::refuse_duplicate_names(&entries)?;
-        Ok(entries)
+        selection::select(&self.clusters(name).await?, name)
     }
 
-    /// Like [`Self::cluster`], but without a name it returns the entries of all clusters.
+    /// Returns the current entries of the clusters with this name, or of all clusters.
     pub(super) async fn clusters(&self, name: Option<&str>) -> io::Result<Vec<Known>> {
-        let clusters = match name {
-            Some(_) => vec![selection::select(self.known()?, name)?],
-            None => selection::clusters(self.known()?),
-        };
-        Ok(self.update_all(clusters).await)
+        Ok(self.update_all(selection::named(&self.known()?, name)?).await)
     }
 
     /// Calls [`Self::update`] for several clusters concurrently.
     pub(super) async fn update_all(&self, clusters: Vec<Vec<Known>>) -> Vec<Known> {
-        let updates = clusters.into_iter().map(|entries| self.update(entries));
-        let mut entries = futures_util::future::join_all(updates).await.concat();
-        // An external etcd with a name of its own looks like a second cluster, until the records of both lead to each other.
-        let mut seen = BTreeSet::new();
-        entries.retain(|it| seen.insert((it.resource.clone(), it.id.clone())));
-        entries
+        // Clusters of one name are updated together, because one of them may have replaced the other.
+        let mut by_name = BTreeMap::<String, Vec<Vec<Known>>>::new();
+        for cluster in clusters {
+            by_name.entry(selection::name(&cluster).to_owned()).or_default().push(cluster);
+        }
+        let updates = by_name.values().map(|clusters| self.update(selection::union(clusters)));
+        selection::union(&futures_util::future::join_all(updates).await)
     }
 
     /// Asks the hosts of one cluster what it consists of now, and updates the inventory. A resource of which no record is found keeps
-    /// its entry, unless it is seen to be gone.
-    pub(super) async fn update(&self, saved: Vec<Known>) -> Vec<Known> {
-        let current = Box::pin(Discovery::from_entries(self, &saved).run()).await.entries;
-        for entry in &saved {
-            let still_exists =
-                current.iter().any(|it| it.resource == entry.resource && it.id == entry.id);
-            if !still_exists {
-                self.forget(entry);
-            }
+    /// its entry, unless it is seen to be gone. Other clusters on the same hosts are not added.
+    async fn update(&self, saved: Vec<Known>) -> Vec<Known> {
+        let found = Box::pin(Discovery::from_entries(self, &saved).run()).await.entries;
+        for entry in saved.iter().filter(|entry| !found.iter().any(|it| it.is(entry))) {
+            self.forget(entry);
         }
+        let current = selection::without_neighbours(&found, &saved);
         for entry in &current {
             if !saved.contains(entry) {
                 // A failed write is harmless, because the next command asks the hosts again.
                 let _ = self.inventory.save(entry);
             }
         }
+        self.discovered.borrow_mut().extend(found);
         current
+    }
+
+    /// Lists the logins for the hosts of all clusters, with their pinned keys.
+    fn logins(&self) -> Vec<Login> {
+        let saved = self.inventory.all().unwrap_or_default();
+        let discovered = self.discovered.borrow();
+        discovered.iter().chain(&saved).flat_map(hosts_of).map(|host| host.login).collect()
+    }
+
+    /// Returns the target for a host of another cluster, which a record on a host of `cluster` lists.
+    pub(super) fn neighbour(
+        &self,
+        cluster: &[Known],
+        name: &str,
+        recorded: &HostObject,
+    ) -> Option<Target> {
+        let source = cluster.iter().flat_map(hosts_of).next()?.login;
+        let login = source.derive(recorded, &self.logins())?;
+        let client = self.client(&login.provider).ok()?;
+        let model = HostModel::from_stored(&login.host).ok()?;
+        target(&model, name, &Path::root("host"), &client, None).ok()
     }
 
     /// Finds the clusters that `hosts` belong to, and saves them in the inventory with the login settings in `provider`.

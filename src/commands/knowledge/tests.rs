@@ -38,7 +38,7 @@ impl Scene {
         client.hosts = Arc::new(hosts.with_connectors(connectors(self.hosts.clone())));
         let clients = BTreeMap::from([(json!({}).to_string(), Arc::new(client))]);
         let inventory = Inventory::new(self.state.path(), Json::Null);
-        Knowledge { inventory, clients: clients.into(), may_ask: false }
+        Knowledge { clients: clients.into(), ..Knowledge::new(inventory).without_questions() }
     }
 
     async fn connect(&self, address: &str) -> Discovered {

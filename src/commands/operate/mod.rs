@@ -18,6 +18,7 @@ pub(super) use self::arguments::Command;
 use super::knowledge::{Knowledge, selection};
 use super::terminal::{ask, say};
 use crate::drivers::operation::{Cluster, Operation, Outcome, Snapshot, Turn};
+use crate::drivers::records::HostObject;
 use crate::engine::{ApprovedChanges, Progress, Run, Stopped};
 use crate::lifecycle::operation::{check, failure, steps};
 use crate::provider::inventory::{Known, explained};
@@ -81,10 +82,12 @@ async fn operate(command: &Command) -> io::Result<Report> {
     let mut entries = knowledge.cluster(name).await?;
     let mut context = None;
     loop {
-        let cluster = open(&knowledge, &entries, name)?;
+        let mut cluster = open(&knowledge, &entries)?;
         let invalid = |error| io::Error::other(shown(&error));
         let operation = command.operation(&cluster).map_err(invalid)?;
         check(&cluster, &operation).map_err(invalid)?;
+        let connect = |name: &str, host: &HostObject| knowledge.neighbour(&entries, name, host);
+        Box::pin(cluster.add_neighbours(&operation, connect)).await;
         announce(&entries, &cluster, &operation);
         if !common.yes {
             confirm(&entries).await?;
@@ -98,7 +101,7 @@ async fn operate(command: &Command) -> io::Result<Report> {
         let turn = Turn::await_locks(&cluster, &operation, run).await;
         // An apply may have changed the cluster while this command waited for it, or for the user.
         let current = if turn.has_locks() {
-            knowledge.update(entries.clone()).await
+            knowledge.cluster(name).await.unwrap_or_default()
         } else {
             entries.clone()
         };
@@ -116,8 +119,8 @@ async fn operate(command: &Command) -> io::Result<Report> {
     }
 }
 
-/// Builds the cluster of these entries without contacting a host. `name` chooses among several layers of one kind.
-fn open(knowledge: &Knowledge, entries: &[Known], name: Option<&str>) -> io::Result<Cluster> {
+/// Builds the cluster of these entries without contacting a host.
+fn open(knowledge: &Knowledge, entries: &[Known]) -> io::Result<Cluster> {
     let failed = |errors| io::Error::other(explained(&errors));
     // A machine gets its name from the first resource that lists it.
     let mut entries = Vec::from_iter(entries);
@@ -132,11 +135,7 @@ fn open(knowledge: &Knowledge, entries: &[Known], name: Option<&str>) -> io::Res
             _ => drop(cluster.add_machines(&fleet)),
         }
     }
-    let mut cluster = cluster.ok_or_else(|| io::Error::other("The cluster no longer exists."))?;
-    if let Some(name) = name {
-        cluster.choose(name);
-    }
-    Ok(cluster)
+    cluster.ok_or_else(|| io::Error::other("The cluster no longer exists."))
 }
 
 /// Returns the name and the address of each host, by the ID of its resource.
@@ -154,6 +153,10 @@ fn announce(entries: &[Known], cluster: &Cluster, operation: &Operation) {
         |key: &String| format!("{key} ({})", cluster.location(key).unwrap_or_default());
     say(&format!("Cluster: {}", selection::title(entries)));
     say(&format!("Hosts:   {}", List(&hosts.iter().map(with_location).collect::<Vec<_>>())));
+    let neighbours = cluster.neighbours();
+    if !neighbours.is_empty() {
+        say(&format!("Shared:  with {}", List(&neighbours)));
+    }
     say("Steps:");
     for step in steps(cluster, operation) {
         say(&format!("  - {step}"));

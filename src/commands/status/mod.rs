@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use planner::health::{Advisory, Health};
 use planner::operation::Role;
 use tfplugin::diagnostics::Diagnostics;
+use tokio::time::timeout_at;
 
 pub(super) use self::report::LAYERS;
 use self::report::{Checked, Status};
@@ -16,6 +17,7 @@ use super::knowledge::{Knowledge, selection};
 use super::terminal::{ClusterOption, Format};
 use crate::drivers::control_plane::{Probed, probe_endpoint, probe_own_endpoint};
 use crate::drivers::layer::Layer;
+use crate::drivers::reminders::reminders;
 use crate::engine::Fleet;
 use crate::provider::inventory::{Known, explained};
 use crate::reports::health::soon;
@@ -56,7 +58,7 @@ async fn check(arguments: &Arguments) -> io::Result<(String, bool)> {
     let knowledge = Knowledge::of_user()?;
     let all = match (arguments.cluster.name(), arguments.names.as_slice()) {
         (None, names @ [_, ..]) => {
-            knowledge.update_all(clusters_with(knowledge.known()?, names)).await
+            knowledge.update_all(clusters_with(&knowledge.known()?, names)).await
         }
         (name, _) => knowledge.clusters(name).await?,
     };
@@ -77,9 +79,9 @@ fn is_named(known: &Known, name: &str) -> bool {
 }
 
 /// Returns the clusters that have a resource with one of these names. An unknown name may be new in any cluster.
-fn clusters_with(known: Vec<Known>, names: &[String]) -> Vec<Vec<Known>> {
+fn clusters_with(known: &[Known], names: &[String]) -> Vec<Vec<Known>> {
     let has = |entries: &[Known], name: &String| entries.iter().any(|it| is_named(it, name));
-    let has_unknown = names.iter().any(|name| !has(&known, name));
+    let has_unknown = names.iter().any(|name| !has(known, name));
     let mut clusters = selection::clusters(known);
     clusters.retain(|entries| has_unknown || names.iter().any(|name| has(entries, name)));
     clusters
@@ -104,10 +106,7 @@ fn open(
 ) -> Result<(Layer, Fleet), Diagnostics> {
     let client = knowledge.client(&known.provider)?;
     let (layer, fleet) = known.open(&client)?;
-    let is_control_plane = |other: &&Known| {
-        other.role() == Some(Role::ControlPlane) && known.cluster() == Some(other.name())
-    };
-    match all.iter().find(is_control_plane).map(|control_plane| control_plane.open(&client)) {
+    match all.iter().find(|other| known.uses(other)).map(|used| used.open(&client)) {
         Some(Ok((_, witnesses))) if matches!(layer, Layer::NodePool(_)) => {
             Ok((layer, fleet.witnessed_by(&witnesses)))
         }
@@ -132,6 +131,13 @@ async fn probe_endpoints(known: &Known, layer: &Layer, fleet: &Fleet) -> Vec<(St
     join_all(all.map(probe)).await.into_iter().flatten().collect()
 }
 
+/// Returns the hosts of the control planes of an etcd cluster, or of the etcd cluster of a control plane.
+fn hosts_of_related_layers(knowledge: &Knowledge, known: &Known, all: &[Known]) -> Vec<Fleet> {
+    let layers = all.iter().filter(|it| matches!(it.role(), Some(Role::Etcd | Role::ControlPlane)));
+    let related = layers.filter(|other| other.uses(known) || known.uses(other));
+    related.filter_map(|it| Some(open(knowledge, it, all).ok()?.1)).collect()
+}
+
 async fn check_layer<'a>(knowledge: &Knowledge, known: &'a Known, all: &[Known]) -> Checked<'a> {
     let (layer, fleet) = match open(knowledge, known, all) {
         Ok(opened) => opened,
@@ -146,13 +152,17 @@ async fn check_layer<'a>(knowledge: &Knowledge, known: &'a Known, all: &[Known])
             };
         }
     };
-    let (mut health, api) =
-        tokio::join!(layer.check(&fleet, soon()), probe_endpoints(known, &layer, &fleet));
+    let others = hosts_of_related_layers(knowledge, known, all);
+    let (mut health, api, reminders) = tokio::join!(
+        layer.check(&fleet, soon()),
+        probe_endpoints(known, &layer, &fleet),
+        timeout_at(soon(), Box::pin(reminders(&layer, &fleet, &others)))
+    );
+    health.advisories.extend(reminders.unwrap_or_default());
     health.note_missed_change(&known.lagging);
     health.topology.zones =
         known.zones().0.into_iter().filter_map(|(host, zone)| Some((host, zone?))).collect();
-    let is_own_pool =
-        |other: &Known| other.resource == "ha_node_pool" && other.cluster() == Some(known.name());
+    let is_own_pool = |other: &Known| other.resource == "ha_node_pool" && other.uses(known);
     if !all.iter().any(is_own_pool) {
         health.advisories.retain(|advisory| *advisory != Advisory::DirectService);
     }

@@ -5,7 +5,7 @@ use host::messages::FactsRequest;
 use host::{Host, HostError, Hosts, Locked};
 use serde::Serialize;
 
-use super::{Installation, drift};
+use super::{Installation, drift, remove_program};
 use crate::drivers::services::unit_path;
 use crate::drivers::{remove_service, stamp_path};
 
@@ -15,6 +15,8 @@ pub(crate) struct InlineService<'a, S> {
     /// The name of the unit, without its suffix.
     pub(in crate::drivers) name: String,
     pub(in crate::drivers) description: String,
+    /// The name of the resource that the service belongs to.
+    pub(in crate::drivers) owner: String,
     /// The directory in which the host keeps binaries.
     pub(in crate::drivers) binaries: &'a str,
     /// The prefix of every path on a local host. Empty for other hosts.
@@ -30,13 +32,17 @@ pub(crate) struct InlineService<'a, S> {
 pub(in crate::drivers) enum Change {
     None,
     Install { installation: Box<Installation>, is_outdated: bool },
-    Remove { unit: String },
+    Remove { unit: String, program: String },
 }
 
 impl<S: Serialize> InlineService<'_, S> {
+    fn program(&self) -> String {
+        self.kind.program(self.binaries, Some(&self.owner))
+    }
+
     fn installation(&self, settings: &S, agent: [u8; 32]) -> Result<Installation, String> {
         let is_local = !self.root.is_empty();
-        let program = self.kind.program(self.binaries);
+        let program = self.program();
         let path = format!("{}{program}", self.root);
         let mut service = self.kind.service(&self.name, &self.description, &path, is_local);
         service.arguments.push(serde_json::to_string(settings).map_err(|it| it.to_string())?);
@@ -61,7 +67,11 @@ impl<S: Serialize> InlineService<'_, S> {
         let facts = host.facts(request).await?;
         let Some(settings) = &self.settings else {
             let is_gone = facts.files.iter().all(|it| it.digest.is_empty());
-            return Ok(if is_gone { Change::None } else { Change::Remove { unit } });
+            return Ok(if is_gone {
+                Change::None
+            } else {
+                Change::Remove { unit, program: self.program() }
+            });
         };
         let failed = |reason| HostError::Failed {
             host: host.name().clone(),
@@ -91,14 +101,17 @@ impl Change {
             // The health check reports a service that only needs a start.
             Self::None | Self::Install { is_outdated: false, .. } => None,
             Self::Install { installation, .. } => Some(drift(&installation.unit, true)),
-            Self::Remove { unit } => Some(drift(unit, false)),
+            Self::Remove { unit, .. } => Some(drift(unit, false)),
         }
     }
 
     pub(in crate::drivers) async fn perform(&self, host: &Locked) -> Result<(), HostError> {
         match self {
             Self::None => Ok(()),
-            Self::Remove { unit } => remove_service(host, unit).await,
+            Self::Remove { unit, program } => {
+                remove_service(host, unit).await?;
+                remove_program(host, program).await
+            }
             Self::Install { installation, .. } => installation.install(host, false).await,
         }
     }

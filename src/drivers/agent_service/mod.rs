@@ -79,7 +79,7 @@ impl Installation {
             ..File::default()
         };
         let mut files: Vec<_> = self.files().cloned().collect();
-        files.extend(self.agent.map(|agent| digest(self.kind.program(BINARIES), agent)));
+        files.extend(self.agent.map(|agent| digest(self.kind.program(BINARIES, None), agent)));
         files.extend(self.credentials.map(|credentials| digest("keys".to_owned(), credentials)));
         stamp(&files)
     }
@@ -138,6 +138,12 @@ pub(super) fn drift(unit: &str, is_wanted: bool) -> String {
     let problem =
         if is_wanted { "is missing or outdated" } else { "is installed but no longer needed" };
     format!("{unit} {problem}")
+}
+
+/// Removes a copy of the agent with its directory. No service may use that copy any more.
+pub(super) async fn remove_program(host: &Locked, program: &str) -> Result<(), HostError> {
+    let Some((directory, _)) = program.rsplit_once('/') else { return Ok(()) };
+    host.remove(directory, true).await.map(drop)
 }
 
 /// Stops and removes a service and its `state` directory. The settings file goes last, so that an interrupted removal is repeated.

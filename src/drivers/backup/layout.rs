@@ -11,6 +11,7 @@ use formats::backup::{
 use formats::service::{AgentService, Hardening};
 use host::{HostName, Hosts};
 use planner::name::{ClusterName, Name, OnDestroy};
+use planner::unit_name::Program;
 use sha256::Sha256;
 
 use crate::drivers::agent_service::Installation;
@@ -148,7 +149,7 @@ impl RunConfig {
     }
 
     pub(super) fn member_unit(&self) -> String {
-        format!("etcd-{}.service", self.cluster)
+        Program::Etcd.of(&self.cluster).to_string()
     }
 
     pub(super) fn settings_path(&self) -> String {
@@ -174,10 +175,9 @@ pub struct HostLayout {
 }
 
 impl HostLayout {
-    /// Returns the path of the permanently installed agent, which outlives the agent of the provider's session. All backups on a host
-    /// share it.
-    pub(super) fn program(&self) -> String {
-        AgentService::BACKUP.program(&self.binaries)
+    /// Returns the path of the permanently installed agent, which outlives the agent of the provider's session.
+    pub(super) fn program(&self, run_config: &RunConfig) -> String {
+        AgentService::BACKUP.program(&self.binaries, Some(&run_config.own.claim.name))
     }
 
     pub(super) fn settings(&self, run_config: &RunConfig) -> Settings {
@@ -222,7 +222,7 @@ impl HostLayout {
         let mut it = AgentService::BACKUP.service(
             &run_config.service(),
             &format!("Backup {} of etcd {}", run_config.name, run_config.cluster),
-            &format!("{root}{}", self.program()),
+            &format!("{root}{}", self.program(run_config)),
             !root.is_empty(),
         );
         it.arguments
@@ -239,7 +239,9 @@ impl HostLayout {
         }
         let settings = self.settings(run_config).print().ok()?.into_bytes();
         let mut installation =
-            Installation::new(&AgentService::BACKUP, it, self.program()).ok()?.with_agent(agent);
+            Installation::new(&AgentService::BACKUP, it, self.program(run_config))
+                .ok()?
+                .with_agent(agent);
         installation.credentials = run_config.keys().map(Sha256::digest);
         Some(installation.with_settings(run_config.settings_path(), settings, 0o600))
     }
@@ -338,7 +340,7 @@ mod tests {
         assert_eq!(settings.member.key, "/etc/etcd-prod/server.key");
         assert_eq!(unit.path, "/etc/systemd/system/etcd-backup-prod_nightly.service");
         let text = String::from_utf8(unit.content).unwrap();
-        let line = "ExecStart=\"/usr/local/lib/ha/backup/ha-agent\" \"backup\" \"--settings\" \"/etc/etcd-backup/prod_nightly.json\"\n";
+        let line = "ExecStart=\"/usr/local/lib/ha/backup-prod_nightly/ha-agent\" \"backup\" \"--settings\" \"/etc/etcd-backup/prod_nightly.json\"\n";
         assert!(text.contains(line), "{text}");
         assert!(text.contains("After=network-online.target etcd-prod.service\n"), "{text}");
         let keys = Keys {

@@ -24,7 +24,7 @@ pub(super) fn ca(name: &ClusterName, which: CaKind) -> String {
 }
 
 /// Returns the directory with all files of a control plane except units, binaries and logs.
-pub(super) fn dir(name: &ClusterName) -> String {
+pub(crate) fn dir(name: &ClusterName) -> String {
     format!("/etc/kubernetes-{name}")
 }
 

@@ -55,7 +55,7 @@ pub use self::keys::recovery::{LastApplied, Recovery, RecoveryError};
 pub use self::keys::retired_cas::{RemoveRetiredCas, retired_ca_drift};
 pub use self::keys::snapshot::SNAPSHOT_STEP;
 pub use self::layout::HostLayout;
-pub(super) use self::layout::{api_server_unit, ca_files};
+pub(super) use self::layout::{api_server_unit, ca_files, dir};
 pub use self::observe::HostObservation;
 pub use self::observe::cluster::binding_drift;
 pub use self::observe::discovery::{Discovered, discover};

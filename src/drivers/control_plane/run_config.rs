@@ -11,6 +11,7 @@ use planner::endpoint::HealthCheck;
 use planner::host::Placement;
 use planner::pki::rotation::{issuers, signer_directory};
 use planner::pki::{Certificate, CertificateSpec, Profile, ProfileError};
+use tfplugin::value::Secret;
 use time::OffsetDateTime;
 
 use super::HostLayout;
@@ -51,6 +52,8 @@ pub struct RunConfig {
     pub recovery: Option<Recovery>,
     /// The inputs for the bundle in etcd. `None` if the user has given a bundle, or if this run cannot need one.
     pub etcd_recovery: Option<EtcdRecovery>,
+    /// The provider's age identity, which opens the recovery bundles in etcd.
+    pub identity: Option<Secret<String>>,
     /// True if a create may find an existing cluster's data in etcd. The Service `kubernetes` then keeps the route that it has in that data.
     pub is_route_open: bool,
     /// The hosts in `migrate_from`, if this run creates the control plane.

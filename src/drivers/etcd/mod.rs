@@ -39,7 +39,7 @@ pub use self::layout::HostLayout;
 pub use self::observe::HostObservation;
 pub use self::observe::consistency::{MemberAnswers, ObservedHosts, ask_members};
 use self::observe::consumers::{Connector, RecordedClients};
-pub use self::observe::consumers::{Consumer, check_clients, unreachable_clients};
+pub use self::observe::consumers::{Consumer, check_clients, control_planes, unreachable_clients};
 pub use self::observe::inspection::Inspection;
 pub use self::observe::member_health::{
     DataCheck, check_data, health_issues, is_full, query_health,

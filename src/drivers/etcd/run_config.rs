@@ -1,6 +1,6 @@
 //! The configuration of one run on an etcd cluster, and the certificate profiles that follow from it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -37,6 +37,8 @@ pub struct RunConfig {
     pub generation: u64,
     /// The user confirms that unreachable control planes trust the new CA.
     pub clients_trust_new_ca: bool,
+    /// The names of the recorded control planes that the user has given up.
+    pub lost_control_planes: BTreeSet<String>,
     /// The settings that each member was last seen running with, by fleet key.
     pub last: BTreeMap<String, Settings>,
     /// The results of earlier comparisons of the members' data.

@@ -52,6 +52,7 @@ pub(super) fn desired() -> Desired {
 fn run_config() -> RunConfig {
     let route = Route { proxy: Proxy::Direct, ca_bundle: None };
     RunConfig {
+        lost_control_planes: [].into(),
         called: "etcd-prod".parse().unwrap(),
         desired: desired(),
         certificates: CertificateSpec {

@@ -12,6 +12,7 @@ use planner::load_balancer::{
     proxy_units, vrrp,
 };
 use planner::name::{ClusterName, Name, TextError};
+use planner::unit_name::Program;
 use serde::{Deserialize, Serialize};
 
 use host::messages::Address;
@@ -101,7 +102,7 @@ pub(super) fn engine_units(engine: Engine, name: &ClusterName) -> Vec<String> {
 }
 
 pub(super) fn keepalived_unit(name: &ClusterName) -> String {
-    format!("keepalived-{name}.service")
+    Program::Keepalived.of(name).to_string()
 }
 
 /// Returns the unit that runs `on_change`.

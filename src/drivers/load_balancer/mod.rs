@@ -250,6 +250,9 @@ impl<'a> Balancer<'a> {
             is_listening: self.listening.as_ref().is_some_and(|it| !it.is_empty()),
             after: self.after.clone(),
             faults: self.faults.clone(),
+            rivals: current_hosts(&self.observations)
+                .filter_map(|(name, it)| Some((name.clone(), it.rival.clone()?)))
+                .collect(),
             in_grace_period: self
                 .serving_since
                 .is_none_or(|it| it.elapsed() < BACKEND_GRACE_PERIOD),

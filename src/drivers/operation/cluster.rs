@@ -20,12 +20,12 @@ pub struct Cluster {
     pub(super) machines: BTreeMap<FleetKey, Target>,
     /// All machines, for questions. This fleet never takes a lock.
     pub(super) readers: Fleet,
-    /// The keys of the machines, in the order in which they were added.
+    /// The keys of the cluster's own machines, in the order in which they were added.
     order: Vec<String>,
     /// The names that later resources have for a machine, with its key.
     aliases: BTreeMap<String, String>,
-    /// The name that the user has chosen among several layers of one kind.
-    chosen: Option<String>,
+    /// The machines that were asked for the layers of other clusters, and have not answered.
+    pub(super) unsurveyed: BTreeSet<String>,
 }
 
 /// One layer.
@@ -35,6 +35,8 @@ pub(super) struct Part {
     pub(super) name: ClusterName,
     /// The keys of its machines.
     pub(super) hosts: BTreeSet<String>,
+    /// True if the layer was found on a host. It may belong to another cluster, so an operation protects it, but is never about it.
+    pub(super) is_found: bool,
 }
 
 impl Cluster {
@@ -47,14 +49,14 @@ impl Cluster {
             machines: BTreeMap::new(),
             order: Vec::new(),
             aliases: BTreeMap::new(),
-            chosen: None,
+            unsurveyed: BTreeSet::new(),
         }
     }
 
     /// Adds a layer on the hosts of `fleet`.
     pub fn add_layer(&mut self, role: Role, name: ClusterName, fleet: &Fleet) {
         let hosts = self.add_machines(fleet);
-        self.parts.push(Part { role, name, hosts });
+        self.parts.push(Part { role, name, hosts, is_found: false });
     }
 
     /// Adds the hosts of `fleet` that the cluster does not have yet, and returns the keys of all its hosts.
@@ -82,19 +84,14 @@ impl Cluster {
         key
     }
 
-    /// Limits an operation on a kind of layer to the layer of this name, if there is one.
-    pub fn choose(&mut self, name: &str) {
-        self.chosen = Some(name.to_owned());
-    }
-
-    /// Returns the keys of all machines, in the order in which they were added.
+    /// Returns the keys of the cluster's own machines, in the order in which they were added.
     pub fn keys(&self) -> &[String] {
         &self.order
     }
 
     /// Returns the key of the machine that has this name in any resource.
     pub fn key<'a>(&'a self, name: &'a str) -> Option<&'a str> {
-        if self.machines.contains_key(name) {
+        if self.order.iter().any(|key| key == name) {
             return Some(name);
         }
         self.aliases.get(name).map(String::as_str)
@@ -125,13 +122,7 @@ impl Cluster {
     }
 
     pub(super) fn subjects(&self, role: Option<Role>) -> Vec<&Part> {
-        let mut parts: Vec<&Part> =
-            self.parts.iter().filter(|part| Some(part.role) == role).collect();
-        let is_chosen = |part: &&Part| self.chosen.as_deref() == Some(part.name.as_str());
-        if parts.iter().any(is_chosen) {
-            parts.retain(is_chosen);
-        }
-        parts
+        self.parts.iter().filter(|part| Some(part.role) == role && !part.is_found).collect()
     }
 
     /// Returns the keys of the machines that run etcd, an API server or a load balancer.

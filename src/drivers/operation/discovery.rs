@@ -59,6 +59,7 @@ pub async fn discover(cluster: &mut Cluster, addresses: &BTreeMap<String, String
         role,
         name,
         hosts,
+        is_found: true,
     }));
     found
 }

@@ -83,8 +83,8 @@ fn claim() -> Claim {
 #[derive(Debug)]
 struct HostObservation {
     phase: Phase,
-    /// True if all enabled units run.
-    runs: bool,
+    /// The first enabled unit that does not run.
+    stopped: Option<String>,
     is_suspended: bool,
     boot_id: String,
     machine_id: String,
@@ -134,7 +134,7 @@ impl<'a> Maintenance<'a> {
         let answers = self.fleet.each(async |key, host| {
             let seen = request.observe(cluster, key.as_str(), &host).await?;
             Ok(match seen.phase {
-                Phase::Begun | Phase::Maintained if !seen.runs => {
+                Phase::Begun | Phase::Maintained if seen.stopped.is_some() => {
                     !matches!(timeout(RESUME_LIMIT, start(&host, &seen)).await, Ok(Ok(())))
                 }
                 phase => phase == Phase::Working,
@@ -149,6 +149,9 @@ impl<'a> Maintenance<'a> {
 
     /// Describes the first reason why no further host may be taken out of service.
     async fn trouble(&self) -> Option<String> {
+        if let Some(key) = self.cluster.unsurveyed.first() {
+            return Some(format!("{key} did not answer when this maintenance began"));
+        }
         for (key, seen) in &self.observations {
             let is_node_down = self.nodes.on_machine(&seen.machine_id).is_some_and(|found| {
                 !found.node.is_ready() || !found.node.has_reported(&seen.boot_id)
@@ -156,11 +159,15 @@ impl<'a> Maintenance<'a> {
             if seen.is_suspended {
                 return Some(format!("{key} is suspended"));
             }
-            if !seen.runs || is_node_down {
-                return Some(format!("a service on {key} is stopped, or its node is not Ready"));
+            if let Some(unit) = &seen.stopped {
+                return Some(format!("{unit} is stopped on {key}"));
+            }
+            if is_node_down {
+                return Some(format!("the node of {key} is not Ready"));
             }
         }
-        if !self.nodes.has_api() && !self.cluster.layers(Role::ControlPlane).is_empty() {
+        let has_control_plane = self.cluster.parts.iter().any(|it| it.role == Role::ControlPlane);
+        if has_control_plane && !self.nodes.has_api() {
             return Some("no API server answers".to_owned());
         }
         View::observe(self.cluster).await.trouble()
@@ -203,7 +210,7 @@ impl Request {
         let enabled: Vec<_> = reply.units.iter().filter(|unit| units::is_enabled(unit)).collect();
         Ok(HostObservation {
             phase,
-            runs: enabled.iter().all(|unit| units::is_running(unit)),
+            stopped: enabled.iter().find(|it| !units::is_running(it)).map(|it| it.name.clone()),
             is_suspended: marks::read(host).await?.own.is_some(),
             boot_id: reply.boot_id.clone(),
             machine_id: reply.machine_id.clone(),
@@ -319,7 +326,12 @@ impl World for Maintenance<'_> {
             if let Some(node) = self.nodes.on_machine(&seen.machine_id) {
                 cordon = Some(node.cordon(Drainer::Maintenance, self.drained.contains(key)).await);
             }
-            hosts.push(Facts { name: key.clone(), phase: seen.phase, runs: seen.runs, cordon });
+            hosts.push(Facts {
+                name: key.clone(),
+                phase: seen.phase,
+                runs: seen.stopped.is_none(),
+                cordon,
+            });
         }
         Ok(Observed { hosts, trouble, is_overdue: self.healthy_by < Instant::now() })
     }

@@ -9,6 +9,7 @@ mod discovery;
 mod leftovers;
 mod locks;
 pub mod maintenance;
+mod neighbours;
 mod nodes;
 mod outdated;
 mod rolling;

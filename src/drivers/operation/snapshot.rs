@@ -116,7 +116,12 @@ async fn choose_backup(
     let parts = cluster.subjects(Some(Role::Etcd));
     let part = parts.first().ok_or_else(|| refused(Refusal::NoHostAnswers))?;
     let prefix = RunConfig::called(part.name.as_str(), "");
-    let backups = backups_of(fleet, part.name.as_str()).await.map_err(Stopped::StateUnknown)?;
+    let mut backups = backups_of(fleet, part.name.as_str()).await.map_err(Stopped::StateUnknown)?;
+    // Another etcd cluster of this name may run on the hosts of the other layers.
+    backups.retain(|_, hosts| {
+        hosts.retain(|host| part.hosts.contains(host.as_str()));
+        !hosts.is_empty()
+    });
     let by_name: BTreeMap<&str, &Vec<FleetKey>> = backups
         .iter()
         .map(|(title, hosts)| (title.strip_prefix(&prefix).unwrap_or(title), hosts))

@@ -82,9 +82,4 @@ impl ControlPlaneRecord {
         };
         self.etcd.hosts.keys().zip(urls).filter_map(member).collect()
     }
-
-    /// Returns true if Terraform may replace the machine of an etcd member.
-    pub fn has_replaceable_etcd_host(&self) -> bool {
-        self.etcd.hosts.values().any(|member| member.host.instance_id.is_some())
-    }
 }

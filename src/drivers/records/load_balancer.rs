@@ -26,6 +26,7 @@ pub struct LoadBalancerRecord {
 struct VirtualIp {
     /// The address with any prefix length.
     address: String,
+    router_id: Option<u8>,
 }
 
 impl RecordType for LoadBalancerRecord {
@@ -40,6 +41,12 @@ impl LoadBalancerRecord {
     /// Returns true if the provider installs the packages, which `install = "never"` leaves to the user.
     pub fn installs_packages(&self) -> bool {
         self.install.as_deref() != Some("never")
+    }
+
+    /// Returns true if the load balancer runs a virtual router with this ID, in the address family of `address`.
+    pub fn has_router(&self, id: u8, address: IpAddr) -> bool {
+        let has_id = self.virtual_ip.as_ref().is_some_and(|it| it.router_id == Some(id));
+        has_id && self.virtual_ip().is_some_and(|it| it.is_ipv4() == address.is_ipv4())
     }
 
     pub fn virtual_ip(&self) -> Option<IpAddr> {

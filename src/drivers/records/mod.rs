@@ -11,6 +11,7 @@ mod etcd;
 mod fleet;
 mod load_balancer;
 mod node_pool;
+mod references;
 #[cfg(test)]
 pub(crate) mod testing;
 
@@ -28,6 +29,7 @@ pub use self::etcd::EtcdRecord;
 pub use self::fleet::{ask_with_grace, read_all, read_complete, read_current};
 pub use self::load_balancer::LoadBalancerRecord;
 pub use self::node_pool::NodePoolRecord;
+pub use self::references::References;
 use crate::engine::record::Record;
 
 /// The type of the configuration in the records of one kind of resource.

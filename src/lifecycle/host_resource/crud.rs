@@ -44,6 +44,10 @@ impl<R: HostResource> Resource for OnHosts<R> {
     type Identity = HostResourceIdentity;
     type Private = R::Private;
 
+    fn title(model: &R::Model) -> Option<String> {
+        Some(format!("{:?}", R::full_name(model).known()?))
+    }
+
     fn validate(&self, config: &R::Model) -> Diagnostics {
         R::validate(config)
     }

@@ -83,6 +83,10 @@ pub(crate) trait Describes: Send + Sync + Sized + 'static {
     fn hosts(model: &Self::Model) -> impl Iterator<Item = HostConfig<'_>>;
     /// Returns the name that identifies the resource on its hosts and in messages.
     fn name(model: &Self::Model) -> Value<String>;
+    /// Returns a name for titles that differs between clusters.
+    fn full_name(model: &Self::Model) -> Value<String> {
+        Self::name(model)
+    }
     /// Returns the attribute `id`, for reading or writing.
     fn id(model: &mut Self::Model) -> &mut Value<String>;
     /// Returns the attribute `drift`, which lists the problems that the next apply would repair.

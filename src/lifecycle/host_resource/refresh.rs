@@ -15,7 +15,9 @@ use tfplugin::value::Value;
 use super::runs::with_witnesses;
 use super::{HostResource, OnHosts};
 use crate::attributes::hosts::HostConfig;
+use crate::drivers::OwnedResource;
 use crate::drivers::layer::Layer;
+use crate::drivers::records::References;
 use crate::engine::FleetKey;
 use crate::lifecycle::fleet::fleet;
 use crate::lifecycle::recorded_config::{self, value_of};
@@ -140,10 +142,11 @@ pub(super) fn update_inventory<R: HostResource>(
         }
         access
     };
-    inventory.keep(R::NAME, id, access, host_keys);
+    let owner = OwnedResource::new(R::KIND, "", id, false, recorded_config::applied(state));
+    inventory.keep(R::NAME, id, access, References::of(&owner.record(true)), host_keys);
 }
 
 /// Returns the name of the resource for the title of a diagnostic, such as `etcd cluster "prod"`.
 pub(super) fn display_name<R: HostResource>(state: &R::Model) -> String {
-    format!("{} {:?}", R::DISPLAY_NAME, R::name(state).or_default())
+    format!("{} {:?}", R::DISPLAY_NAME, R::full_name(state).or_default())
 }

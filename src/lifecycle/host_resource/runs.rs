@@ -12,8 +12,8 @@ use super::private::approved;
 use super::{HostResource, InputsOf, Job, OnHosts, ResultOf, unfinished};
 use crate::drivers::health::Repairs;
 use crate::drivers::layer::Layer;
-use crate::drivers::marks;
 use crate::drivers::trial::Trial;
+use crate::drivers::{marks, old_releases};
 use crate::engine::{ClusterLock, Fleet, FleetKey, Run, Stopped, chain, converge};
 use crate::lifecycle::fleet::{RunInputs, RunResult, await_new_machines, locked, new_members};
 use crate::provider::{Client, Unresolved};
@@ -93,10 +93,16 @@ pub(super) async fn run_locked<R: HostResource>(
             tracing::warn!(reason = %chain(&stopped), "could not resume or enable a service");
         }
     }
+    let is_update = destroyed.is_none() && R::owner(&run_config).claim.id.is_some();
     let job = Job { client, run_config, layouts, extra, destroyed, awaited, run, trial };
     let done = R::converge(&mut fleet, job).await;
     let shown = fleet.host_keys();
     let unusable = fleet.failures().all();
+    if is_update && done.as_ref().is_ok_and(|it| it.has_acted && it.stopped.is_none()) {
+        run.cancelled
+            .run_until_cancelled(Box::pin(old_releases::remove_unused(&mut fleet, R::KIND)))
+            .await;
+    }
     if needs_tidying {
         Box::pin(marks::tidy_up(&mut fleet, soon())).await;
     }

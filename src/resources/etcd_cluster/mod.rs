@@ -74,6 +74,9 @@ pub(crate) struct PrivateState {
     /// True if a control plane used the cluster when its hosts were last observed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_consumers: bool,
+    /// The names of those control planes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    control_planes: BTreeSet<String>,
     /// The minor version to which a downgrade was in progress when the cluster last answered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     downgrade: Option<u16>,
@@ -134,6 +137,7 @@ pub(crate) fn remember(
     );
     if !observations.is_empty() {
         private.has_consumers = observations.values().any(HostObservation::has_consumers);
+        private.control_planes = crate::drivers::etcd::control_planes(observations);
     }
     let cas = ca_statuses(observations);
     if !cas.is_empty() {

@@ -27,7 +27,7 @@ use crate::drivers::operation::{
 };
 use crate::drivers::random_id;
 use crate::engine::{ApprovedChanges, Fleet, chain};
-use crate::lifecycle::operation::failure;
+use crate::lifecycle::operation::{add_neighbours, failure};
 use crate::provider::host_key_pins::location_of;
 use crate::provider::host_model::target;
 use crate::provider::{Client, Ha, Unresolved};
@@ -43,6 +43,13 @@ impl Resource for Machines {
     type Model = MachinesModel;
     type Identity = Nothing;
     type Private = Orders;
+
+    /// The resource has no name, and the machines of two clusters may have the same names.
+    fn title(model: &MachinesModel) -> Option<String> {
+        let hosts = model.hosts.known()?.values();
+        let mut addresses = hosts.filter_map(|host| host.address.known());
+        Some(format!("with the host {}", addresses.next()?))
+    }
 
     async fn plan(&self, _: &Client, change: &mut Planning<Self>, _: &Context) -> Diagnostics {
         plan::plan(change)
@@ -229,6 +236,7 @@ async fn take_out(
         Vec::new()
     };
     let operation = Operation::Leave { machines, spared };
+    add_neighbours(&mut opened.cluster, &operation, client).await;
     let outcome =
         perform(&opened.cluster, &operation, run(context, ApprovedChanges::default())).await;
     if orders.are_all_lost && has_no_answer(&outcome) {

@@ -21,7 +21,7 @@ use crate::drivers::operation::maintenance::Request;
 use crate::drivers::operation::{Operation, perform};
 use crate::drivers::random_id;
 use crate::engine::ApprovedChanges;
-use crate::lifecycle::operation::{check_work, local_host_error};
+use crate::lifecycle::operation::{add_neighbours, check_work, local_host_error};
 use crate::provider::host_model::HostModel;
 use crate::provider::{Client, Ha, Unresolved};
 use crate::reports::explain::{explain, refused, run};
@@ -75,6 +75,10 @@ impl Resource for HostMaintenance {
 
     fn validate(&self, config: &MaintenanceModel) -> Diagnostics {
         validate_work(&config.command, &config.reboot).into_iter().collect()
+    }
+
+    fn title(model: &MaintenanceModel) -> Option<String> {
+        Some(format!("of {:?}", model.control_plane.known()?.name.known()?))
     }
 
     async fn plan(&self, _: &Client, change: &mut Planning<Self>, _: &Context) -> Diagnostics {
@@ -172,7 +176,7 @@ async fn maintain(
 ) -> Result<(), Diagnostic> {
     let MaintenanceModel { etcd, control_plane, load_balancer, nodes, .. } = model.clone();
     let layers = Layers { etcd, control_plane, load_balancer, nodes };
-    let cluster = layers.open(client).map_err(Unresolved::into_error)?;
+    let mut cluster = layers.open(client).map_err(Unresolved::into_error)?;
     let operation = Operation::Maintain(Request {
         id: hex(&Sha256::digest(json!([model.id.known(), model.triggers.known()]).to_string())),
         order: cluster.keys().to_vec(),
@@ -180,6 +184,7 @@ async fn maintain(
         reboots: model.reboot.or_default(),
         drain: model.drain.or_default().policy(),
     });
+    add_neighbours(&mut cluster, &operation, client).await;
     let outcome = perform(&cluster, &operation, run(context, ApprovedChanges::default())).await;
     match &outcome.stopped {
         Some(stopped) => Err(unfinished(stopped, &outcome.unusable, &outcome.still_stopped)),

@@ -129,6 +129,7 @@ fn bundles() -> Vec<String> {
         RecoveryError::Incomplete(s("sa.key")),
         RecoveryError::WithoutSecrets,
         RecoveryError::WithSecrets,
+        RecoveryError::Original,
         RecoveryError::Outdated("encryption_key", 2),
     ];
     let recipients = [R::Malformed(s("age1x")), R::Secret];

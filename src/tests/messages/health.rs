@@ -125,7 +125,7 @@ fn problems() -> Vec<Problem> {
     ];
     let mut problems: Vec<_> = faults
         .into_iter()
-        .map(|(it, fault)| Problem::new("c", &format!("{it}.service"), fault))
+        .map(|(it, fault)| Problem::new("c", &format!("{it}-prod.service"), fault))
         .collect();
     problems[1].log = Some(s("walpb: crc mismatch"));
     problems
@@ -257,6 +257,7 @@ fn doomed_sources() -> Vec<tfplugin::diagnostics::Diagnostic> {
         let manifest =
             Some(formats::backup::Manifest { name, ..formats::backup::Manifest::empty() });
         doomed.check_hosts_of(&PlannedSnapshot {
+            is_cloned: false,
             manifest,
             hosts: [s(host)].into(),
             latest: Vec::new(),

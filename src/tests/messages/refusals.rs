@@ -105,6 +105,7 @@ pub(super) fn of_etcd() -> Vec<String> {
         },
         R::UnreachableAtDestroy(vec![a()]),
         R::Protected,
+        R::InUse(vec![s("staging")]),
     ];
     listed(all.iter().map(etcd_cluster::tests::refused))
 }
@@ -117,6 +118,7 @@ pub(super) fn of_restores() -> Vec<String> {
         R::UnreachableMembers(vec![n("etcd-1")]),
         R::Unreachable(vec![n("etcd-1")]),
         R::Clients(vec![s("prod")]),
+        R::Shared(vec![s("prod"), s("staging")]),
         R::OtherCluster {
             name: s("other.nightly.20261129T020000Z"),
             cluster: s("other"),
@@ -291,6 +293,8 @@ pub(super) fn of_load_balancers() -> Vec<String> {
         R::AddressTaken(link()),
         R::AddressShared(link()),
         R::RouterIdTaken(BTreeSet::from([ip("10.0.0.99")])),
+        R::NeighbourHasAddress { name: a(), other: s("prod") },
+        R::NeighbourHasRouterId { name: a(), other: s("prod") },
         R::NoNetwork(a()),
         R::NoHolder {
             name: "api".parse().unwrap(),

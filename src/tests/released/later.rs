@@ -247,7 +247,7 @@ fn opens_recovery_bundle_with_rotated_keys(release: Release) {
 async fn finds_only_corrections_in_host_files(release: Release) {
     // Copies of the agent were not captured, and certificates and snapshots grow old.
     let expected =
-        ["renew-certificates-", "backup/ha-agent is missing", "expires on", "expired on"];
+        ["renew-certificates-", "the backup agent is from another", "expires on", "expired on"];
     let unexpected = |terraform: &Terraform| {
         let mut found = drift_of_files(terraform);
         found

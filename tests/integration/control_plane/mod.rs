@@ -4,6 +4,7 @@
 
 mod account_issuers;
 mod ca_rotation;
+mod clones;
 mod company;
 mod company_ca;
 mod credentials;

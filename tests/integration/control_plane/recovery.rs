@@ -19,7 +19,7 @@ pub(super) const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye8
 const OTHER_IDENTITY: &str =
     "AGE-SECRET-KEY-1TXRCGUKQQ0X49LJ9RNEH2KFRHPEDWCX76TNC04UJZ6JN426ATHSSUNGQ9L";
 const OTHER_RECIPIENT: &str = "age1d38cm6gvu37dqpfgahsq82m5fzprrffrdprjlyt50nwr0dl6yyfsj6pcfg";
-const WORD: [&str; 5] = ["get", "secret", "cave", "-o", "jsonpath={.data.word}"];
+pub(super) const WORD: [&str; 5] = ["get", "secret", "cave", "-o", "jsonpath={.data.word}"];
 
 fn spec_with_bundle(on: &ControlPlaneEnv, recipients: &[&str], from: &str) {
     let quoted: Vec<_> = recipients.iter().map(|it| format!("{it:?}")).collect();
@@ -28,7 +28,12 @@ fn spec_with_bundle(on: &ControlPlaneEnv, recipients: &[&str], from: &str) {
 }
 
 /// Runs the engine with `HA_RECOVERY_IDENTITY` set and with trace logging.
-fn with_identity(on: &ControlPlaneEnv, verb: &str, arguments: &[&str], identity: &str) -> Run {
+pub(super) fn with_identity(
+    on: &ControlPlaneEnv,
+    verb: &str,
+    arguments: &[&str],
+    identity: &str,
+) -> Run {
     let mut command = on.bare();
     command.args([verb, "-no-color", "-input=false"]).args(arguments);
     command.env("HA_RECOVERY_IDENTITY", identity);
@@ -41,13 +46,13 @@ fn stored_bundle(on: &ControlPlaneEnv) -> String {
 }
 
 /// Reads a file from the PKI directory of a node.
-fn key(on: &ControlPlaneEnv, node: &str, file: &str) -> String {
+pub(super) fn key(on: &ControlPlaneEnv, node: &str, file: &str) -> String {
     let keys = on.root(node).join("etc/kubernetes-prod/pki");
     fs::read_to_string(keys.join(file)).unwrap()
 }
 
 /// Returns the name of the user that the token authenticates. The server's certificate is not verified.
-fn user_of_token(on: &ControlPlaneEnv, node: &str, token: &str) -> String {
+pub(super) fn user_of_token(on: &ControlPlaneEnv, node: &str, token: &str) -> String {
     let output = Command::new(on.path("programs/kubectl"))
         .args([&format!("--token={token}"), "--kubeconfig=/dev/null"])
         .arg(format!("--server=https://{}:6443", on.address(node)))
@@ -82,7 +87,7 @@ fn lines(text: &str) -> impl Iterator<Item = String> {
 }
 
 #[track_caller]
-fn opened(text: &str, identity: &str) -> Bundle {
+pub(super) fn opened(text: &str, identity: &str) -> Bundle {
     open(text, &identity.parse::<Identity>().unwrap()).unwrap()
 }
 

@@ -156,6 +156,7 @@ impl Local {
         .unwrap();
         let own = OwnedResource::new(etcd::KIND, "prod", ID, true, Map::new());
         let run_config = etcd::RunConfig {
+            lost_control_planes: [].into(),
             evidence: planner::etcd::Evidence::default(),
             called: "etcd-prod".parse().unwrap(),
             desired: desired.clone(),
@@ -229,6 +230,7 @@ impl Local {
             programs: self.programs(Project::Kubernetes),
             recovery: None,
             etcd_recovery: None,
+            identity: None,
             is_route_open: false,
             etcd: self.etcd.clone(),
             desired,
@@ -441,7 +443,7 @@ fn spec() -> Spec {
         name: "prod".parse().unwrap(),
         version: KUBERNETES.as_str().parse().unwrap(),
         endpoint: "api.example.test:6443".parse().unwrap(),
-        etcd: Etcd { endpoints: Vec::new(), generation: 0, election_timeout: None },
+        etcd: Etcd { endpoints: Vec::new(), generation: 0, clone: None, election_timeout: None },
         route: planner::control_plane::Route::Direct,
         service_endpoints: [].into(),
         restart_triggers: BTreeMap::new(),

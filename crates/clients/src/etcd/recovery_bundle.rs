@@ -1,7 +1,7 @@
 //! The etcd key with the sealed recovery bundle of a control plane. `formats::recovery::etcd_key` names it.
 
 use async_recursion::async_recursion as boxed;
-use etcd_client::{Compare, CompareOp, Txn, TxnOp};
+use etcd_client::{Compare, CompareOp, GetOptions, Txn, TxnOp};
 
 use super::{Api, CallError, ask};
 
@@ -28,6 +28,19 @@ impl Api {
             changed: it.mod_revision,
         });
         Ok(entry.unwrap_or_default())
+    }
+
+    /// Lists the keys that begin with `beginning`.
+    ///
+    /// # Errors
+    /// The call fails or times out, or the cluster has no quorum.
+    #[boxed]
+    pub async fn recovery_bundle_keys(&self, beginning: &str) -> Result<Vec<String>, CallError> {
+        let mut client = self.0.kv_client();
+        let options = GetOptions::new().with_prefix().with_keys_only();
+        let reply =
+            ask("list the recovery bundles in etcd", client.get(beginning, Some(options))).await?;
+        Ok(reply.kvs().iter().map(|it| String::from_utf8_lossy(it.key()).into_owned()).collect())
     }
 
     /// Stores a bundle under `key`, or removes the key if `text` is `None`. Does nothing if the key was written since `seen` was read,

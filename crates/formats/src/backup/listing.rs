@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::clock::is_future;
+use super::lineage::predecessors;
 use super::manifest::{Compression, MANIFEST, Manifest};
 use super::retention::{Retention, StoredSnapshot, forget};
 use super::schedule::{Schedule, UnixSeconds, unstamp};
@@ -33,6 +34,14 @@ pub struct Selection<'a> {
     pub resource: &'a str,
     /// Name of the backup.
     pub backup: &'a str,
+}
+
+impl Selection<'_> {
+    /// Returns the same selection for all clusters of that name.
+    #[must_use]
+    pub fn of_any_resource(self) -> Self {
+        Self { resource: "", ..self }
+    }
 }
 
 /// Groups the files that match the selection by snapshot name. Compares file names only, and ignores unrelated files.
@@ -105,14 +114,24 @@ impl Found {
 
 /// Keeps only the snapshots of the selected cluster. The owner of data without a manifest is unknown, and its manifest may still be
 /// uploading. Such data is therefore left out if another cluster has snapshots in the same place.
-pub fn own(mut found: Vec<Found>, of: Selection<'_>) -> Vec<Found> {
-    if of.resource.is_empty() {
-        return found;
-    }
-    let is_other =
-        |snapshot: &Found| snapshot.resource.as_deref().is_some_and(|it| it != of.resource);
-    let is_shared = found.iter().any(is_other);
-    found.retain(|snapshot| snapshot.resource.as_ref().map_or(!is_shared, |it| it == of.resource));
+pub fn own(found: Vec<Found>, of: Selection<'_>) -> Vec<Found> {
+    if of.resource.is_empty() { found } else { of_clusters(found, |id| id == of.resource) }
+}
+
+/// Like [`own`], and also keeps the snapshots of the clusters that the cluster `resource` continues. One retention covers them all.
+pub fn with_inherited(found: Vec<Found>, resource: &str) -> Vec<Found> {
+    let taken = |it: &Found| match &it.manifest {
+        Ok(manifest) => manifest.taken,
+        Err(_) => time_in(&it.name).unwrap_or(UnixSeconds::MAX),
+    };
+    let origins = found.iter().filter_map(|it| Some((it.resource.as_deref()?, taken(it))));
+    let earlier = predecessors(resource, origins);
+    of_clusters(found, |id| id == resource || earlier.contains(id))
+}
+
+fn of_clusters(mut found: Vec<Found>, is_own: impl Fn(&str) -> bool) -> Vec<Found> {
+    let is_shared = found.iter().any(|it| it.resource.as_deref().is_some_and(|id| !is_own(id)));
+    found.retain(|snapshot| snapshot.resource.as_deref().map_or(!is_shared, &is_own));
     found
 }
 
@@ -183,6 +202,23 @@ mod tests {
     fn manifest(name: &str) -> Manifest {
         let name = name.to_owned();
         Manifest { name, size: 4, sha256: DIGEST.to_owned(), ..Manifest::empty() }
+    }
+
+    #[test]
+    fn applies_retention_to_snapshots_of_predecessor() {
+        let first = "11111111-1111-4111-8111-111111111111";
+        let second = crate::backup::lineage::successor_id(first, first, 250);
+        let owners = [first, "neighbour", &second, &second, &second];
+        let found = |(number, owner): (i64, &str)| Found {
+            name: number.to_string(),
+            files: BTreeMap::new(),
+            resource: Some(owner.to_owned()),
+            manifest: Ok(Manifest { taken: 100 * number, ..Manifest::empty() }),
+        };
+        let all = with_inherited((1..).zip(owners).map(found).collect(), &second);
+        let schedule = Schedule::new("0 0 * * *", "UTC").unwrap();
+        let retention = Retention { last: 3, ..Retention::default() };
+        assert!(surplus(&retention, &schedule, &all, 1000).map(|it| &it.name).eq(["1"]));
     }
 
     /// Returns the days of the snapshots that go from a daily backup that keeps three. A negative day was taken under an alarm.

@@ -8,6 +8,7 @@ mod bucket;
 mod clock;
 mod disk;
 mod drill;
+pub mod lineage;
 mod listing;
 mod manifest;
 mod metrics;
@@ -24,7 +25,9 @@ pub use self::bucket::{Bucket, BucketError, Keys, ObjectStore};
 pub use self::clock::{is_future, trusted_until};
 pub use self::disk::{DirectoryFault, disk_record};
 pub use self::drill::{Listed, drill_candidate, drill_due};
-pub use self::listing::{Found, Selection, leaving, object, own, surplus, time_in, together};
+pub use self::listing::{
+    Found, Selection, leaving, object, own, surplus, time_in, together, with_inherited,
+};
 pub use self::manifest::{
     Compression, KeyValueHash, MAX_MANIFEST, Manifest, ManifestError, Upgrade,
 };

@@ -8,6 +8,11 @@ pub fn etcd_key(prefix: &str, name: &str) -> String {
     format!("{BELOW}{prefix}/{name}")
 }
 
+/// Returns the beginning of the keys of all control planes whose objects are below `prefix`.
+pub fn etcd_keys_below(prefix: &str) -> String {
+    format!("{BELOW}{prefix}/")
+}
+
 /// Returns true if `key` is the key of any control plane whose objects are below `prefix`.
 pub fn is_etcd_key(key: &[u8], prefix: &str) -> bool {
     let rest = key.strip_prefix(BELOW.as_bytes()).and_then(|it| it.strip_prefix(prefix.as_bytes()));

@@ -18,7 +18,7 @@ mod seal;
 mod stream;
 
 pub use self::bundle::Bundle;
-pub use self::etcd_key::{etcd_key, is_etcd_key};
+pub use self::etcd_key::{etcd_key, etcd_keys_below, is_etcd_key};
 pub use self::header::{is_armored, is_encrypted, read_header};
 #[cfg(feature = "aws-lc-rs")]
 pub use self::open::{FileKeyError, Identity, OpenError, file_key, open, opens_for_any};

@@ -16,7 +16,7 @@ pub struct AgentService {
     /// The rule by which a running service gets a new unit or agent.
     pub update: Update,
     subcommand: &'static str,
-    /// The directory with the service's copy of the agent, below the host's binaries.
+    /// The beginning of the name of the directory with the service's copy of the agent, below the host's binaries.
     directory: &'static str,
     /// True if clients notice a pause of the service. It then restarts sooner, and is killed last when memory runs out.
     is_vital: bool,
@@ -130,8 +130,14 @@ impl AgentService {
     };
 
     /// Returns the path of the service's copy of the agent, given the host's directory for binaries.
-    pub fn program(&self, binaries: &str) -> String {
-        format!("{binaries}/{}/ha-agent", self.directory)
+    ///
+    /// Each `owner` has its own copy, because the resources on a host may be applied with different versions of the provider. A service
+    /// that a host has only once has no owner.
+    pub fn program(&self, binaries: &str, owner: Option<&str>) -> String {
+        match owner {
+            Some(owner) => format!("{binaries}/{}-{owner}/ha-agent", self.directory),
+            None => format!("{binaries}/{}/ha-agent", self.directory),
+        }
     }
 
     /// Returns the definition of the service. Its only argument is the subcommand. A service on a local host is not restricted.

@@ -56,7 +56,7 @@ fn started_from(unit: &str) -> Option<&str> {
 }
 
 /// Returns the install directory of a known binary: `/opt/ha/bin` for `/opt/ha/bin/etcd/3.6.16/etcd` and for
-/// `/opt/ha/bin/probe/ha-agent`.
+/// `/opt/ha/bin/probe-prod/ha-agent`.
 fn directory(program: &str) -> Option<&str> {
     let (above, name) = program.strip_prefix('/').and(program.rsplit_once('/'))?;
     let levels = match name {

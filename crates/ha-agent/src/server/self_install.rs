@@ -1,7 +1,7 @@
 //! Installation of a permanent copy of the agent's binary, for services that outlive the client's session.
 #![expect(clippy::disallowed_methods, reason = "reads its own program")]
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use agent_api::{InstallAgentReply, InstallAgentRequest};
 use rustix::fs::Mode;
@@ -16,9 +16,6 @@ use crate::server::change::{Host, JournaledChange};
 /// The running binary, even if its file has been replaced or removed since the process started.
 const PROGRAM: &str = "/proc/self/exe";
 
-/// Serialises installations. The backups of a host share one copy, and an apply may update several of them concurrently.
-static INSTALLING: Mutex<()> = Mutex::new(());
-
 /// Copies the running agent binary to the requested path.
 pub(crate) async fn install_agent(
     host: &Arc<Host>,
@@ -32,7 +29,6 @@ pub(crate) async fn install_agent(
 
 /// Writes the running binary to `path`. Returns true if that changed the file.
 fn install(root: &Root, path: &HostPath) -> Result<bool, AgentError> {
-    let _one_at_a_time = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
     let content =
         std::fs::read(PROGRAM).map_err(AgentError::failed("read the agent's own binary"))?;
     directory::make_above(root, path)?;
@@ -53,17 +49,5 @@ mod tests {
         assert!(!install(&root, &path).unwrap());
         let installed = std::fs::read(dir.path().join("usr/lib/x/ha-agent")).unwrap();
         assert!(installed == std::fs::read(PROGRAM).unwrap());
-    }
-
-    #[test]
-    fn installs_once_for_two_backups() {
-        let dir = tempfile::tempdir().unwrap();
-        let root = Root::open(Some(dir.path())).unwrap();
-        let path = HostPath::parse(b"/usr/lib/x/ha-agent").unwrap();
-        let changed = std::thread::scope(|scope| {
-            let both = [(); 2].map(|()| scope.spawn(|| install(&root, &path).unwrap()));
-            both.map(|it| it.join().unwrap())
-        });
-        assert_eq!(changed.into_iter().filter(|it| *it).count(), 1);
     }
 }

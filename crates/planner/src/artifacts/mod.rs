@@ -5,12 +5,14 @@ mod digest;
 mod release;
 mod source;
 mod template;
+mod unused;
 
 pub use self::checksums::{ChecksumError, find};
 pub use self::digest::{Digest, DigestError};
 pub use self::release::{Architecture, Member, Project, Release, Version, VersionError};
 pub use self::source::{Checksum, Located, Source, is_loopback};
 pub use self::template::{Template, TemplateError};
+pub use self::unused::unused;
 
 /// One file of a release, fully resolved before a host is asked to fetch it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,7 +15,7 @@
 //! | `Drill` | as `Take`; the step succeeds only if the snapshot was restored, which clears the host's failed drill |
 //! | `UpdateAgent` | the agent of this provider version is installed and the service runs it; no other service restarts |
 //! | `Start` | the service is enabled, and the running process has read the current files |
-//! | `Decommission`, `Destroy` | the service stops first, the record is removed last; snapshots stay unless the step purges |
+//! | `Decommission`, `Destroy` | the service stops first, the record is removed last; snapshots stay unless the step purges; a remaining host has the newest one |
 
 mod phases;
 mod refusal;

@@ -314,7 +314,7 @@ mod tests {
         assert_eq!(
             steps_until_done(old.clone(), next),
             [
-                "remove the backup service from b and keep the snapshots: no longer in `cluster.hosts`"
+                "remove the backup service from b: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host keeps the newest"
             ]
         );
         old.hosts.remove(&name("c"));
@@ -457,7 +457,7 @@ mod tests {
             [
                 "take a snapshot on a",
                 "remove the backup service from c and delete the snapshots there: no longer in `cluster.hosts`, and `on_destroy` is \"purge\"",
-                "remove the backup service from b and keep the snapshots: no longer in `cluster.hosts`",
+                "remove the backup service from b: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host keeps the newest",
             ]
         );
     }
@@ -501,7 +501,7 @@ mod tests {
             },
             &[
                 "start the backup service on a with the current settings",
-                "remove the backup service from d and keep the snapshots: no longer in `cluster.hosts`",
+                "remove the backup service from d: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host keeps the newest",
                 on_b,
                 on_c,
             ],

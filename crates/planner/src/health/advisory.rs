@@ -1,9 +1,11 @@
 //! Advice about a whole resource that works.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
 use formats::service::AGENT_STATE;
+use formats::size::Size;
 
 use super::clocks::Offset;
 use crate::control_plane::ClusterWork;
@@ -62,6 +64,10 @@ pub enum Advisory {
     ShrunkDatabase(Vec<String>, String),
     /// This host does not take its step towards clearing the alarm NOSPACE, for this reason.
     HinderedRecovery(String, String),
+    /// Restores, repairs or removals have set these directories of this host aside. Each has its size in bytes.
+    SetAside(String, BTreeMap<String, u64>),
+    /// The previous CA of a rotation is still trusted.
+    OpenCaRotation,
 }
 
 impl Advisory {
@@ -94,7 +100,9 @@ impl Advisory {
             | Self::PostponedWork(..)
             | Self::ClearedAlarm(_)
             | Self::ShrunkDatabase(..)
-            | Self::HinderedRecovery(..) => None,
+            | Self::HinderedRecovery(..)
+            | Self::SetAside(..)
+            | Self::OpenCaRotation => None,
         }
     }
 
@@ -149,6 +157,12 @@ impl Advisory {
             }
             Self::ShrunkDatabase(..) => {
                 "If that recurs, look for a client that often rewrites large objects, or raise `quota_backend_bytes`."
+            }
+            Self::SetAside(..) => {
+                "Nothing uses or deletes that data. Delete it once you no longer need it."
+            }
+            Self::OpenCaRotation => {
+                "Once all clients use the new CA, set `trust_previous_ca = false` for this resource, and apply. For etcd, the module calls it `etcd_trust_previous_ca`."
             }
             Self::HinderedRecovery(..) => "It tries again within five minutes.",
             Self::NoRecoveryBundle => {
@@ -215,6 +229,14 @@ impl fmt::Display for Advisory {
             ),
             Self::HinderedRecovery(host, reason) => {
                 write!(f, "{host} does not free etcd's space by itself: {reason}")
+            }
+            Self::SetAside(host, sizes) => {
+                let all: Vec<_> =
+                    sizes.iter().map(|(path, size)| format!("{path} ({})", Size(*size))).collect();
+                write!(f, "{host} has data that was set aside: {}", List(&all))
+            }
+            Self::OpenCaRotation => {
+                f.write_str("a CA rotation is still open, so the previous CA is still trusted")
             }
             Self::NoRecoveryBundle => f.write_str("the keys have no recovery bundle"),
         }

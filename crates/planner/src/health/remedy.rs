@@ -2,6 +2,7 @@
 
 use super::Fault;
 use crate::operation::mark::Purpose;
+use crate::unit_name::UnitName;
 
 impl Fault {
     /// Returns the next action.
@@ -110,20 +111,8 @@ impl Fault {
 
 /// Returns the command that restarts a unit. For the layers that clients depend on, it is one that keeps the cluster available.
 fn restart_command(unit: &str) -> String {
-    let is_one_of = |prefixes: &[&str]| prefixes.iter().any(|prefix| unit.starts_with(prefix));
-    let layer = if is_one_of(&["etcd"]) && !is_one_of(&["etcd-backup"]) {
-        "etcd"
-    } else if is_one_of(&[
-        "kube-apiserver",
-        "kube-controller-manager",
-        "kube-scheduler",
-        "kube-etcd-proxy",
-    ]) {
-        "control-plane"
-    } else if is_one_of(&["haproxy", "nginx", "keepalived"]) {
-        "load-balancer"
-    } else {
-        return format!("`systemctl restart {unit}` there");
-    };
-    format!("`terraform-provider-ha restart {layer}`")
+    match UnitName::parse(unit) {
+        Some(unit) => format!("`{}`", unit.restart_command()),
+        None => format!("`systemctl restart {unit}` there"),
+    }
 }

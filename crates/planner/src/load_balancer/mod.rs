@@ -56,7 +56,7 @@ pub use self::files::units::{
 pub use self::observed::versions::{Version, Versions};
 pub use self::observed::{
     Backend, Facts, FileState, Keepalived, NetworkConflicts, Node, Observed, Predecessor, Process,
-    Running,
+    Rival, Running,
 };
 pub use self::phases::{leave, next};
 pub use self::refusal::{Refusal, Subject};

@@ -41,6 +41,12 @@ pub trait Resource: Send + Sync + Sized + 'static {
     /// Private data that is stored with the state and never shown. It must not contain secrets.
     type Private: Serialize + DeserializeOwned + Clone + Default + Send + Sync;
 
+    /// Returns the words that follow the type in the title of a plan's steps. By default, they are the object's `name` or `id`. Terraform
+    /// merges warnings with equal titles, so they must differ between any two objects.
+    fn title(_model: &Self::Model) -> Option<String> {
+        None
+    }
+
     /// Validates the configuration beyond the schema's checks, without contacting any remote system. Values may be unknown.
     fn validate(&self, _config: &Self::Model) -> Diagnostics {
         Diagnostics::new()

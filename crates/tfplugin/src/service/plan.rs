@@ -49,7 +49,8 @@ impl<P: Provider> Shared<P> {
         // Since 1.16, Terraform sends the first plan's private data with the second plan, which runs during apply. If both plans produce
         // the same data, the first has already listed the steps.
         if request.planned_private.is_empty() || request.planned_private != change.saved.private {
-            let steps = announce(&request.type_name, schema, &change.saved.state, &change.steps);
+            let name = name_of(schema, &change.saved.state).map(|it| format!("{it:?}"));
+            let steps = announce(&request.type_name, change.title.take().or(name), &change.steps);
             change.diags.extend(steps);
         }
         let mut violations =
@@ -123,16 +124,11 @@ impl<P: Provider> Shared<P> {
 
 /// Builds the single warning that lists the planned steps. Its summary names the resource, because Terraform merges warnings with equal
 /// summaries.
-fn announce(
-    type_name: &str,
-    schema: &Schema,
-    planned: &Datum,
-    steps: &[String],
-) -> Option<Diagnostic> {
+fn announce(type_name: &str, title: Option<String>, steps: &[String]) -> Option<Diagnostic> {
     if steps.is_empty() {
         return None;
     }
-    let name = name_of(schema, planned).map(|it| format!(" {it:?}")).unwrap_or_default();
+    let name = title.map(|it| format!(" {it}")).unwrap_or_default();
     let numbered = steps.iter().enumerate().map(|(at, step)| format!("{}. {step}", at + 1));
     let detail = numbered.collect::<Vec<_>>().join("\n");
     let summary = format!("Planned steps for {type_name}{name}");
@@ -179,8 +175,6 @@ mod tests {
     fn hides_sensitive_name() {
         let schema = Account::schema(0);
         let planned = datum(&serde_json::json!({"name": "hunter2", "id": "7"}), schema.ty());
-        let warning = announce("ha_account", &schema, &planned, &["restart it".to_owned()]);
-        let summary = warning.as_ref().map(Diagnostic::summary);
-        assert_eq!(summary, Some("Planned steps for ha_account \"7\""));
+        assert_eq!(name_of(&schema, &planned), Some("7"));
     }
 }

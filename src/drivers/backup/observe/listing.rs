@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use formats::backup::{Manifest, ObjectStore, Selection, Settings, Store, UnixSeconds};
+use formats::backup::{Manifest, ObjectStore, Selection, Settings, Store, UnixSeconds, lineage};
 use host::messages::{self, Backup};
 use host::{Host, HostError};
 use planner::health::Unusable;
@@ -32,6 +32,12 @@ impl Stored {
     /// Returns the manifest of the newest verified snapshot.
     pub fn newest(&self) -> Option<&Manifest> {
         self.snapshots.last().map(|it| &it.1)
+    }
+
+    /// Returns the IDs of the clusters that the cluster `resource` continues, according to the verified snapshots.
+    pub fn predecessors(&self, resource: &str) -> BTreeSet<String> {
+        let origins = self.snapshots.iter().map(|(_, it)| (it.cluster_resource.as_str(), it.taken));
+        lineage::predecessors(resource, origins)
     }
 
     fn add(&mut self, at: &str, backups: Vec<Backup>) {
@@ -112,14 +118,15 @@ pub async fn stored_in(fleet: &Fleet, store: &ObjectStore, of: Selection<'_>) ->
     found
 }
 
-/// Lists the snapshots of the backup with this title, at the destination that the settings on its hosts name.
+/// Lists the snapshots of the backup with this title, at the destination that the settings on its hosts name. Those that its
+/// cluster has inherited are included.
 pub async fn stored_by(fleet: &Fleet, title: &str) -> Stored {
     let path = settings_path(title);
     let answers = fleet.observe(async |key, host| {
         let Ok((settings, _)) = Settings::parse(&host.read(&path, 0).await?.content) else {
             return Ok(Stored::default());
         };
-        let of = settings.selection();
+        let of = settings.selection().of_any_resource();
         let (of, mut found) = ((of.cluster, of.resource, of.backup), Stored::default());
         for directory in [&settings.directory, &settings.superseded().directory] {
             found.add(&format!("{key}:{directory}"), host.backups(directory, of).await?.backups);
@@ -128,6 +135,11 @@ pub async fn stored_by(fleet: &Fleet, title: &str) -> Stored {
             let backups = host.stored_backups(store_on(&host, store).await?, of).await?;
             found.add(&format!("s3://{}/{}", store.bucket.name, store.bucket.prefix), backups);
         }
+        let own = &settings.cluster.resource;
+        let earlier = found.predecessors(own);
+        found.snapshots.retain(|(_, it)| {
+            it.cluster_resource == *own || earlier.contains(&it.cluster_resource)
+        });
         Ok(found)
     });
     let answers = answers.await;

@@ -92,13 +92,13 @@ impl HostObservation {
             return vec![Finding::not_owned(key, &self.facts.owner, "the backup")];
         }
         let mut found: Vec<_> = self.edited.iter().map(|it| Finding::on(key, it)).collect();
-        if self.program.is_none() {
-            found.push(Finding::on(key, format!("{} is missing", layout.program())));
-        } else if !self.has_agent() {
+        if !self.has_agent() {
             found.push(
                 Finding::on(key, "the backup agent is from another provider version")
                     .about(About::Agent),
             );
+        } else if self.program.is_none() {
+            found.push(Finding::on(key, format!("{} is missing", layout.program(run_config))));
         }
         if !self.keys.are_current {
             found.push(Finding::on(
@@ -193,7 +193,7 @@ pub(super) async fn observe(
     };
     let (unit, member) = (run_config.unit(), run_config.member_unit());
     let own = [run_config.settings_path(), run_config.unit_path(), run_config.keys_path()];
-    let mut paths = [&own[..], &[layout.program(), stamp_path(&unit)]].concat();
+    let mut paths = [&own[..], &[layout.program(run_config), stamp_path(&unit)]].concat();
     paths.extend(run_config.drill_schedule.is_some().then(|| run_config.activity_path()));
     let directory = run_config.directory();
     let request = FactsRequest {
@@ -226,9 +226,13 @@ pub(super) async fn observe(
     let installation = layout.installation(run_config, agent).ok_or_else(|| {
         incomplete("the backup settings cannot be written as a systemd unit".to_owned())
     })?;
-    let program = all.get(&layout.program()).filter(|it| it.kind() == file::Kind::Regular);
+    let program =
+        all.get(&layout.program(run_config)).filter(|it| it.kind() == file::Kind::Regular);
     let program = program.map(|it| it.digest[..].try_into().unwrap_or_default());
-    let is_outdated = program.is_some_and(|it| it != agent);
+    // The unit of another provider version may start a copy in another place.
+    let has_other_unit =
+        is_there(&installation.unit_file.path) && !is_same(&installation.unit_file);
+    let is_outdated = program.map_or(has_other_unit, |it| it != agent);
     let has_files = installation.files().all(is_same);
     // The unit comes with the agent, so one finding covers both.
     let is_explained =

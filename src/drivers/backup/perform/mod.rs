@@ -2,6 +2,7 @@
 
 mod announcement;
 mod metrics;
+mod newest;
 pub(super) mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use planner::name::Name;
 use super::layout::{KEYS_MODE, SETTINGS};
 use super::observe::listing::message;
 use super::{Backups, HostObservation, RunConfig};
+use crate::drivers::agent_service::remove_program;
 use crate::drivers::{record_name, remove_own_files, remove_service, write_record};
 use crate::engine::{FleetKey, most_severe};
 
@@ -41,6 +43,7 @@ impl Backups<'_> {
             Step::Start(hosts) => self.start(hosts).await,
             Step::Decommission { hosts, purges } => {
                 let keys = self.keys(hosts, true);
+                Box::pin(self.keep_newest(&keys)).await?;
                 if *purges {
                     self.purge_former(&keys).await?;
                 }
@@ -159,8 +162,9 @@ impl Backups<'_> {
             let gone = async |_, host: Locked| host.forget_backups(message(store), of).await;
             most_severe(self.fleet.some(&one, gone).await)?;
         }
-        let observations = &self.observations;
+        let (observations, layouts) = (&self.observations, &self.layouts);
         let done = self.fleet.some(keys, async |key, host| {
+            remove_program(&host, &layouts[&key].program(run_config)).await?;
             remove_snapshots(&host, run_config, purges).await?;
             let on_host = metrics::directory_on_host(&host, run_config).await?;
             let prior = run_config.prior_metrics_directory.clone();

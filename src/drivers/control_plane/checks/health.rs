@@ -11,6 +11,7 @@ use planner::extensions::Extension;
 use planner::health::{Advisory, Expiring, Fault, Health, Problem};
 use planner::host::Placement;
 use planner::name::{ClusterName, Name};
+use planner::unit_name::Program;
 use tokio::time::{Instant, timeout_at};
 
 use super::leaders::{Evidence, lasting_leader};
@@ -33,8 +34,8 @@ const EXTENSIONS_LIMIT: Duration = Duration::from_secs(3);
 /// Returns the units of the API server, the controller manager, the scheduler, the renewal of certificates and the etcd proxy.
 pub(crate) fn units(name: &ClusterName) -> [String; 5] {
     let [server, manager, scheduler] =
-        [Component::ApiServer, Component::ControllerManager, Component::Scheduler]
-            .map(|it| format!("{}-{name}.service", it.program()));
+        [Program::ApiServer, Program::ControllerManager, Program::Scheduler]
+            .map(|it| it.of(name).to_string());
     [server, manager, scheduler, renewal::unit(&format!("kubernetes-{name}")), proxy_unit(name)]
 }
 

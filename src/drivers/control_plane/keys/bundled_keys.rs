@@ -41,7 +41,9 @@ fn keys(files: &BTreeMap<String, String>) -> BTreeSet<String> {
         {
             keys.extend(keyring.encryption_keys.values().map(|key| key.base64().to_owned()));
             keys.extend(keyring.account_keys.into_values().map(|key| key.private));
-            keys.extend(keyring.inherited.into_iter().map(|key| key.secret));
+            keys.extend(
+                keyring.inherited.into_iter().chain(keyring.borrowed).map(|key| key.secret),
+            );
         } else if name == ROTATION_FILE
             && let Some(ring) = RotationFile::parse(text.as_bytes())
         {

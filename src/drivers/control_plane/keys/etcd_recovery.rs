@@ -1,21 +1,18 @@
 //! Recovery from the bundle in etcd, for a control plane whose hosts have no keys.
 
 use formats::recovery::{Identity, open};
-use planner::control_plane::{Data, Desired, UnusableBundle};
+use planner::control_plane::{Data, UnusableBundle};
 use planner::pki::rotation::CaSpecs;
-use tfplugin::value::Secret;
 
 use super::etcd_bundle::read;
 use crate::drivers::control_plane::observe::encryption;
 use crate::drivers::control_plane::{
-    ControlPlane, HostObservation, LastApplied, Recovery, RecoveryError,
+    ControlPlane, HostObservation, LastApplied, Recovery, RecoveryError, RunConfig,
 };
 
 /// The inputs with which a run opens and checks the bundle in etcd.
 #[derive(Clone, Debug)]
 pub struct EtcdRecovery {
-    /// The provider's age identity, if it has one.
-    pub identity: Option<Secret<String>>,
     /// The configured CAs.
     pub cas: CaSpecs,
     /// The control plane in the state, if there is one.
@@ -23,13 +20,15 @@ pub struct EtcdRecovery {
 }
 
 impl EtcdRecovery {
-    fn open(&self, text: &str, desired: &Desired) -> Result<Recovery, UnusableBundle> {
-        let identity = self.identity.as_ref().ok_or(UnusableBundle::NoIdentity)?;
+    fn open(&self, text: &str, run_config: &RunConfig) -> Result<Recovery, UnusableBundle> {
+        let identity = run_config.identity.as_ref().ok_or(UnusableBundle::NoIdentity)?;
         let bundle = identity.expose().parse::<Identity>().and_then(|it| open(text, &it));
         let bundle = bundle.map_err(|why| UnusableBundle::Closed(why.to_string()))?;
-        Recovery::new(bundle, desired, &self.cas, self.last.as_ref()).map_err(|why| match why {
-            RecoveryError::Newer(key, sealed) => UnusableBundle::Newer { key, sealed },
-            why => UnusableBundle::Unfit(why.to_string()),
+        Recovery::new(bundle, &run_config.desired, &self.cas, self.last.as_ref()).map_err(|why| {
+            match why {
+                RecoveryError::Newer(key, sealed) => UnusableBundle::Newer { key, sealed },
+                why => UnusableBundle::Unfit(why.to_string()),
+            }
         })
     }
 }
@@ -46,11 +45,15 @@ impl ControlPlane<'_> {
         if !self.run_config.is_known && !matches!(self.data, Data::Present | Data::Adoptable) {
             return None;
         }
+        // The bundle in a new clone is that of its original.
+        if self.data == Data::Adoptable && self.run_config.desired.etcd.clone.is_some() {
+            return None;
+        }
         let text = match read(self.etcd, &self.run_config).await {
             Ok(entry) => entry.text?,
             Err(cause) => return Some(UnusableBundle::Unread(cause)),
         };
-        match inputs.open(&text, &self.run_config.desired) {
+        match inputs.open(&text, &self.run_config) {
             Ok(recovery) => {
                 encryption::judge(&mut self.observations, Some(&recovery));
                 self.run_config.recovery = Some(recovery);

@@ -6,6 +6,7 @@ pub(super) mod certificates;
 pub(super) mod etcd_bundle;
 pub(super) mod etcd_ca;
 pub(super) mod etcd_recovery;
+mod original;
 pub(super) mod recovery;
 pub(super) mod retired_cas;
 mod rewrite;

@@ -81,6 +81,11 @@ pub enum RecoveryError {
         /// The name of that resource.
         name: String,
     },
+    /// The control plane is a clone, and the bundle is not its own.
+    #[error(
+        "the bundle was not sealed by this clone, and would give it the CAs of another cluster"
+    )]
+    Original,
     /// A file is missing from the bundle or malformed, for example because the bundle was assembled by hand.
     #[error("the file {0} in the bundle is missing or malformed")]
     Incomplete(String),
@@ -126,6 +131,13 @@ impl Recovery {
         specs: &CaSpecs,
         last: Option<&LastApplied>,
     ) -> Result<Self, RecoveryError> {
+        // With a state, the comparison of the CAs refuses the bundle of a clone's original.
+        if desired.etcd.clone.is_some() && last.is_none() {
+            let keyring = bundle.files.get(KEYRING).and_then(|it| rotation::parse(it.as_bytes()));
+            if keyring.and_then(|it| it.rotation.cloned) != desired.etcd.clone {
+                return Err(RecoveryError::Original);
+            }
+        }
         if bundle.kind != KIND || bundle.name != desired.name.as_str() {
             return Err(RecoveryError::Other { kind: bundle.kind, name: bundle.name });
         }

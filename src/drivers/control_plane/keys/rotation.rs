@@ -72,6 +72,7 @@ impl ControlPlane<'_> {
     ) -> Result<(), HostError> {
         let mut keyring = self.latest_keyring()?;
         let (before, fingerprints) = (keyring.rotation.newest, keyring.fingerprints());
+        let had_borrowed = keyring.rotation.borrows;
         keyring.rotation = keyring.rotation.after(phase, &self.run_config.desired);
         let newest = keyring.rotation.newest;
         if before.encryption_key < newest.encryption_key {
@@ -92,6 +93,9 @@ impl ControlPlane<'_> {
             keyring.account_keys.insert(newest.service_account_key, key);
         }
         keyring.delete_retired_keys();
+        if phase == Phase::Borrow {
+            keyring.borrow(Box::pin(self.keys_of_original()).await?);
+        }
         if let (Phase::Rewrite, Some(host)) = (phase, hosts.first()) {
             let left = Box::pin(self.rewrite_secrets(host)).await?;
             if !left.is_empty() {
@@ -104,6 +108,10 @@ impl ControlPlane<'_> {
                 return Ok(());
             }
             self.has_rewritten = true;
+            if had_borrowed {
+                Box::pin(self.delete_bundles_of_original()).await?;
+                keyring.borrow(Vec::new());
+            }
         }
         self.put_keyring(hosts, &keyring).await?;
         // Snapshot manifests list the keys that are recorded on the etcd hosts, so update that record.

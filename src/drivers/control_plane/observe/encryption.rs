@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use planner::control_plane::{NamedKey, UnmanagedEncryption};
+use planner::control_plane::UnmanagedEncryption;
 
 use crate::drivers::control_plane::{HostObservation, Recovery};
 use crate::engine::FleetKey;
@@ -17,8 +17,9 @@ pub(crate) fn judge(
     let keyrings = observations.values().filter(|it| it.is_ours()).map(|it| &it.keyring);
     let mut ours = Vec::new();
     for keyring in keyrings.chain(recovery.map(Recovery::keyring)) {
-        ours.extend(keyring.all_encryption_keys().map(|(it, key)| NamedKey::own(it, key)));
-        ours.extend_from_slice(&keyring.inherited);
+        ours.extend(keyring.decrypting_keys());
+        let files = observations.values().filter_map(|it| it.encryption.1.as_ref().ok());
+        ours.extend(files.flat_map(|file| keyring.returned_in(file)));
     }
     for observation in observations.values_mut() {
         let (path, file) = &observation.encryption;

@@ -2,7 +2,7 @@
 //!
 //! A new control plane refuses objects that it did not write, because it lacks the keys of their owner. A snapshot of a cluster that
 //! was built by other means has no owner here, and if its Secrets are unencrypted, it needs no key. The restore of such a snapshot leaves
-//! an offer on the etcd hosts. The first control plane that registers with etcd takes the offer, and no other can use it afterwards.
+//! an offer on the etcd hosts, and so does the restore that makes a clone. The first control plane that registers with etcd takes the offer, and no other can use it afterwards.
 
 use host::{File, Host, HostError, Locked};
 use planner::etcd::{ClusterName, state_directory};
@@ -75,7 +75,8 @@ pub(crate) async fn take_offer(
 impl ControlPlane<'_> {
     /// Returns true if the last restore of etcd has offered its objects, and no other control plane has taken the offer.
     pub(crate) async fn may_adopt(&self) -> bool {
-        if self.run_config.desired.etcd_prefix.as_str() != CHECKED_PREFIX {
+        let desired = &self.run_config.desired;
+        if desired.etcd_prefix.as_str() != CHECKED_PREFIX && desired.etcd.clone.is_none() {
             return false;
         }
         let (cluster, id) = (&self.run_config.etcd.name, &self.run_config.own.id);

@@ -10,6 +10,7 @@ use formats::service::AgentService;
 use host::{Host, HostError, Locked};
 use planner::control_plane::{Layout, ProxyState, Route, proxy_service};
 use planner::name::ClusterName;
+use planner::unit_name::Program;
 use sha256::hex;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
@@ -59,7 +60,7 @@ struct Wanted {
 
 /// Returns the unit of a control plane's proxies, such as `kube-etcd-proxy-prod.service`.
 pub(crate) fn proxy_unit(name: &ClusterName) -> String {
-    Layout::new(name, "").map(|it| format!("{}.service", it.proxy())).unwrap_or_default()
+    Program::EtcdProxy.of(name).to_string()
 }
 
 /// Asks the proxy of the control plane `name` for its status. Returns `None` if it does not answer.
@@ -191,5 +192,6 @@ async fn await_verdict(
 /// Removes the proxy, its settings last.
 pub(super) async fn remove(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
     let (state, settings) = (layout.own().proxy_state(), layout.own().proxy_settings());
-    agent_service::remove(host, &layout.proxy_unit(), Some(&state), &settings).await
+    agent_service::remove(host, &layout.proxy_unit(), Some(&state), &settings).await?;
+    agent_service::remove_program(host, &layout.own().proxy_program()).await
 }

@@ -101,10 +101,9 @@ impl ControlPlane<'_> {
         self.etcd.release().await;
     }
 
-    /// Repeats the registration if the etcd hosts have an `instance_id`. A replaced machine has no record of the control plane, and
-    /// the last record would be lost with the last original machine.
-    pub(crate) async fn register_on_replaceable_etcd(&mut self) {
-        if desired_record(&self.run_config).has_replaceable_etcd_host() {
+    /// Repeats the registration after an update, for the etcd hosts that have missed it. A creation has just registered.
+    pub(crate) async fn register_again(&mut self) {
+        if self.run_config.is_known {
             let secret = self.first_secret();
             self.report_to_etcd(secret.as_ref()).await;
         }
@@ -131,7 +130,7 @@ impl ControlPlane<'_> {
     }
 
     /// Removes the control plane from the consumers of the etcd cluster. Its objects stay in etcd. An unreachable host keeps its record.
-    pub(crate) async fn unregister_from_etcd(&mut self) {
+    pub async fn unregister_from_etcd(&mut self) {
         let (claim, id) = (self.etcd_claim(), self.run_config.own.id.clone());
         let all = self.etcd.keys().cloned().collect();
         let noted =

@@ -36,7 +36,7 @@ impl ControlPlane<'_> {
         match step {
             Step::TakeOwnership { hosts } => self.record(hosts, false).await,
             Step::Record { hosts } => {
-                self.register_on_replaceable_etcd().await;
+                self.register_again().await;
                 self.record(hosts, true).await
             }
             Step::CleanUp { hosts } => self.clean(&Self::keys(hosts), Keys::Wiped).await,
@@ -103,9 +103,7 @@ impl ControlPlane<'_> {
                     self.purge_etcd_bundle().await;
                 }
                 let becomes = if *is_purged { Keys::Deleted } else { Keys::Aside };
-                self.clean(&keys, becomes).await?;
-                self.unregister_from_etcd().await;
-                Ok(())
+                self.clean(&keys, becomes).await
             }
         }
     }

@@ -8,6 +8,7 @@ use planner::control_plane::Component;
 
 use super::etcd_proxy;
 use super::handover::{CONTROLLERS, stop_leaders};
+use crate::drivers::agent_service::remove_program;
 use crate::drivers::control_plane::ControlPlane;
 use crate::drivers::control_plane::journal::HostState;
 use crate::drivers::control_plane::keys::sealed_bundle::Sealed;
@@ -59,13 +60,14 @@ impl ControlPlane<'_> {
         let (layouts, claim) = (&self.layouts, &self.run_config.own.claim);
         let done = self.fleet.some(keys, async |key, host| {
             let layout = &layouts[&key];
-            let renewal = self.run_config.renewal(layout).unit();
+            let renewal = self.run_config.renewal(layout);
             // The controllers need the API server to release their leases.
             let batches = [
-                CONTROLLERS.iter().map(|it| layout.unit(*it)).chain([renewal]).collect(),
+                CONTROLLERS.iter().map(|it| layout.unit(*it)).chain([renewal.unit()]).collect(),
                 vec![layout.unit(Component::ApiServer)],
             ];
             remove_services(&host, &batches, Action::Stop).await?;
+            remove_program(&host, &renewal.program()).await?;
             // The proxy goes last, because the API server needs it to finish its requests.
             etcd_proxy::remove(&host, layout).await?;
             match becomes {

@@ -12,6 +12,7 @@ use planner::etcd::{ClusterName, MemberId, quorum};
 use planner::health::Space;
 use planner::health::{Advisory, Expiring, Fault, Health, Problem};
 use planner::name::Name;
+use planner::unit_name::Program;
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 
@@ -45,7 +46,7 @@ struct Member {
 pub(crate) fn units(cluster: &ClusterName) -> [String; 3] {
     let member = format!("etcd-{cluster}");
     [
-        format!("{member}.service"),
+        Program::Etcd.of(cluster).to_string(),
         renewal::unit(&member),
         crate::drivers::etcd::perform::space::unit(cluster),
     ]

@@ -1,5 +1,6 @@
 //! Checks of an etcd cluster that change nothing.
 
+mod dependents;
 pub(super) mod drift;
 mod freed_space;
 pub(super) mod health;

@@ -1,11 +1,10 @@
 //! The check that a new etcd CA is not also the CA of a control plane that uses the cluster.
 
-use std::collections::BTreeMap;
-
 use planner::control_plane::{SharedCa, is_new_ca, shares_ca};
 use planner::pki::rotation::MAIN;
 
 use crate::drivers::control_plane::ca_files;
+use crate::drivers::etcd::observe::consumers::Recorded;
 use crate::drivers::etcd::{ConnectFn, EtcdCluster, HostObservation};
 use crate::engine::{Fleet, chain};
 
@@ -20,8 +19,7 @@ impl EtcdCluster<'_> {
         if !ours().filter_map(HostObservation::ca).all(|it| is_new_ca(&wanted, &it)) {
             return None;
         }
-        let consumers: BTreeMap<_, _> = ours().flat_map(|it| it.known.0.clone()).collect();
-        for consumer in consumers.into_values() {
+        for consumer in Recorded::on(self.observations.values()).details.0.into_values() {
             let Some(fleet) = reach(&consumer) else { continue };
             if shares_ca(&wanted, &read_cas(&fleet, &consumer.name).await) {
                 return Some(SharedCa { control_plane: consumer.name });

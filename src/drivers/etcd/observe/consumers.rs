@@ -25,7 +25,36 @@ impl fmt::Debug for Connector<'_> {
     }
 }
 
-/// The control planes that the hosts of a cluster have recorded.
+/// The control planes that any host of a cluster has recorded.
+pub(crate) struct Recorded {
+    pub(crate) ids: BTreeSet<String>,
+    /// The names and nodes of those control planes. An interrupted registration leaves an ID without them.
+    pub(crate) details: Consumers,
+}
+
+impl Recorded {
+    pub(crate) fn on<'a>(hosts: impl Iterator<Item = &'a HostObservation>) -> Self {
+        let mut recorded = Self { ids: BTreeSet::new(), details: Consumers::default() };
+        for host in hosts.filter(|it| it.is_ours()) {
+            recorded.ids.extend(host.consumers.iter().cloned());
+            recorded.details.0.extend(host.known.0.clone());
+        }
+        recorded
+    }
+
+    /// Returns the name of a control plane, or its ID if no host knows the name.
+    pub(crate) fn name<'a>(&'a self, id: &'a str) -> &'a str {
+        self.details.0.get(id).map_or(id, |consumer| &consumer.name)
+    }
+}
+
+/// Lists the names of the control planes that the hosts have recorded.
+pub fn control_planes(observations: &BTreeMap<FleetKey, HostObservation>) -> BTreeSet<String> {
+    let consumers = Recorded::on(observations.values()).details.0;
+    consumers.into_values().map(|consumer| consumer.name).collect()
+}
+
+/// The recorded control planes, for the check that precedes the end of a CA rotation.
 pub(crate) struct RecordedClients<'a> {
     pub(crate) observations: &'a BTreeMap<FleetKey, HostObservation>,
     pub(crate) run_config: &'a RunConfig,
@@ -46,12 +75,11 @@ impl RecordedClients<'_> {
     /// # Errors
     /// A node depends on the previous CA, or no node of a control plane answers.
     async fn ask_nodes(&self, ca: &Certificate) -> Result<(), RotationError> {
-        let ours = || self.observations.values().filter(|it| it.is_ours());
-        let known: BTreeMap<_, _> = ours().flat_map(|it| &it.known.0).collect();
+        let Recorded { ids, details: Consumers(known) } = Recorded::on(self.observations.values());
         // Keyed by name, because a control plane that was recovered without its state is recorded under two IDs.
-        let unknown = ours().flat_map(|it| &it.consumers).filter(|it| !known.contains_key(it));
+        let unknown = ids.iter().filter(|it| !known.contains_key(*it));
         let mut has_answered: BTreeMap<&String, bool> = unknown.map(|it| (it, false)).collect();
-        for consumer in known.into_values() {
+        for consumer in known.values() {
             let (name, cluster) = (&consumer.name, &self.run_config.own.id);
             let has_answered = has_answered.entry(name).or_default();
             let Some(fleet) = (self.connector.0)(consumer) else { continue };
@@ -104,10 +132,9 @@ pub async fn unreachable_clients(
     connect: ConnectFn<'_>,
     lost: &[Target],
 ) -> Vec<String> {
-    let ours = || observations.values().filter(|it| it.is_ours());
-    let known: BTreeMap<_, _> = ours().flat_map(|it| &it.known.0).collect();
+    let Recorded { ids, details: Consumers(known) } = Recorded::on(observations.values());
     let mut found = BTreeSet::new();
-    for id in ours().flat_map(|it| &it.consumers).collect::<BTreeSet<_>>() {
+    for id in &ids {
         let Some((consumer, fleet)) = known.get(id).and_then(|it| Some((it, connect(it)?))) else {
             found.insert(id.clone());
             continue;

@@ -25,10 +25,12 @@ use self::removal::Data;
 use super::EtcdCluster;
 use super::journal::{HostState, first_ids};
 use super::layout::{HostLayout, USER};
+use super::observe::consumers::Recorded;
 use super::observe::members::request_error;
 use crate::drivers::journal::Journal as _;
 use crate::drivers::services::{UNITS, write_unit};
 use crate::drivers::{launches, write_record};
+use crate::engine::record::Record;
 use crate::engine::{FleetKey, most_severe};
 
 impl EtcdCluster<'_> {
@@ -200,8 +202,16 @@ impl EtcdCluster<'_> {
             HostError::Failed { host: self.run_config.called.clone(), call, reason }
         })?;
         self.edit_journals(keys, |_, it| it.token = Some(token.clone())).await?;
-        let (claim, record) = (&self.run_config.own.claim, self.run_config.own.record(false));
-        let done = self.fleet.some(keys, async |_, host| write_record(&host, claim, &record).await);
+        // New members inherit the list of control planes, which would otherwise leave with the last original host.
+        let Recorded { ids, details } = Recorded::on(self.observations.values());
+        let own = &self.run_config.own;
+        let record = Record { consumers: ids, ..own.record(false) };
+        let done = self.fleet.some(keys, async |_, host| {
+            if !details.0.is_empty() {
+                details.put(&host, &own.claim).await?;
+            }
+            write_record(&host, &own.claim, &record).await
+        });
         most_severe(done.await).map(drop)
     }
 

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use formats::defragmentation::activity_path;
+use formats::service::AgentService;
 use host::HostError;
 use host::messages::service_request::Action;
 use planner::etcd::{Unit, state_directory};
 
+use crate::drivers::agent_service::remove_program;
 use crate::drivers::etcd::EtcdCluster;
 use crate::drivers::etcd::journal::HostState;
 use crate::drivers::etcd::layout::is_certificate;
@@ -83,8 +85,14 @@ impl EtcdCluster<'_> {
             let name = &self.run_config.desired.name;
             let cleaned = self.fleet.some(&batch, async |key, host| {
                 let layout = &layouts[&key];
-                remove_service(&host, &self.run_config.renewal(layout).unit()).await?;
+                let renewal = self.run_config.renewal(layout);
+                remove_service(&host, &renewal.unit()).await?;
                 remove_service(&host, &super::space::unit(name)).await?;
+                let defragmentation =
+                    AgentService::DEFRAGMENTATION.program(&layout.binaries, Some(name.as_str()));
+                for program in [renewal.program(), defragmentation] {
+                    remove_program(&host, &program).await?;
+                }
                 host.remove(&activity_path(name.as_str()), false).await?;
                 // No graceful shutdown is needed: clients have no requests to finish, and etcd's data is always consistent.
                 remove_services(&host, &[vec![layout.unit()]], Action::End).await?;

@@ -58,6 +58,7 @@ impl RunConfig {
             kind: &AgentService::DEFRAGMENTATION,
             name: name(&desired.name),
             description: format!("Defragmentation of etcd-{}", desired.name),
+            owner: self.desired.name.to_string(),
             binaries: &layout.binaries,
             root: &layout.root,
             settings,

@@ -20,7 +20,8 @@ impl Restore<'_, '_> {
         location: Location<'_>,
         snapshot: Option<&str>,
     ) -> Result<Verified, HostError> {
-        let cluster = self.cluster.run_config.desired.name.to_string();
+        let own = self.cluster.run_config.desired.name.as_str();
+        let cluster = self.requested.wanted.original(own).to_owned();
         let resource = self.requested.wanted.resource.as_deref();
         let selection = location.select(self.cluster.fleet, (&cluster, resource), snapshot).await;
         // The host that could list a store also downloads from it.

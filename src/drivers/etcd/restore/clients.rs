@@ -11,7 +11,7 @@ use super::Restore;
 use crate::drivers::control_plane::{
     api_server_unit, follow_older_data, is_at_rest, start_after_restore,
 };
-use crate::drivers::etcd::observe::consumers::{Consumer, Consumers};
+use crate::drivers::etcd::observe::consumers::{Consumer, Consumers, Recorded, control_planes};
 use crate::drivers::marks;
 use crate::engine::{Fleet, FleetKey, chain, most_severe};
 
@@ -38,10 +38,13 @@ enum Change {
 impl Restore<'_, '_> {
     /// Finds the control planes that use the cluster, and checks whether their API servers run.
     pub(super) async fn observe_clients(&mut self) -> Clients {
-        let ours = self.cluster.observations.values().filter(|it| it.is_ours());
-        let ids: BTreeSet<String> = ours.flat_map(|it| it.consumers.iter().cloned()).collect();
-        let known = self.known_clients().0;
-        let mut found = Clients::default();
+        let Recorded { ids, details: Consumers(known) } =
+            Recorded::on(self.cluster.observations.values());
+        let lost = &self.cluster.run_config.lost_control_planes;
+        let mut found = Clients {
+            all: &control_planes(&self.cluster.observations) - lost,
+            ..Clients::default()
+        };
         for id in ids {
             if !self.clients.contains_key(&id)
                 && let Some(consumer) = known.get(&id)
@@ -66,13 +69,13 @@ impl Restore<'_, '_> {
                 found.unknown.insert(name);
             }
         }
+        found.unknown.retain(|name| !lost.contains(name));
         found
     }
 
     /// Returns the control planes that are recorded on the cluster's hosts.
     pub(super) fn known_clients(&self) -> Consumers {
-        let ours = self.cluster.observations.values().filter(|it| it.is_ours());
-        Consumers(ours.flat_map(|it| it.known.0.clone()).collect())
+        Recorded::on(self.cluster.observations.values()).details
     }
 
     /// Stops the API servers. Without a quorum, it does not wait for a graceful shutdown: an API server could finish no request, and

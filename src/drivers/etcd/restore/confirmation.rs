@@ -12,6 +12,7 @@ use sha256::hex;
 
 use super::local_file::manifest_of;
 use super::notices::now;
+use super::secrets::CLONE_NEEDS_BUNDLE;
 use super::selection::{Location, Selected};
 use super::survivor::candidates;
 use super::{RestoreRequest, Source};
@@ -27,6 +28,8 @@ pub struct PlannedSnapshot {
     pub hosts: BTreeSet<String>,
     /// The sentences that say which snapshot `latest` stands for.
     pub latest: Vec<String>,
+    /// True if the restore makes a clone, which takes the keys of the Secrets from the snapshot.
+    pub is_cloned: bool,
 }
 
 /// Returns the origin that a manifest states.
@@ -35,6 +38,7 @@ pub(super) fn origin(manifest: Manifest) -> Origin {
         name: manifest.name,
         cluster: manifest.cluster,
         resource: manifest.cluster_resource,
+        taken: manifest.taken,
         version: manifest.etcd_version.parse().ok(),
     }
 }
@@ -45,19 +49,21 @@ impl RestoreRequest {
     /// # Errors
     /// Returns the reason why there is no such snapshot.
     pub async fn look_up(&self, fleet: &Fleet, cluster: &str) -> Result<PlannedSnapshot, String> {
+        let is_cloned = self.wanted.clone_of.is_some();
         let (location, snapshot) = match &self.source {
             Source::Survivor => return Ok(PlannedSnapshot::default()),
             Source::File(path) => {
                 check_local_file(path).await.map_err(|error| error.to_string())?;
                 let manifest = manifest_of(path).await?;
-                return Ok(PlannedSnapshot { manifest, ..PlannedSnapshot::default() });
+                return Ok(PlannedSnapshot { manifest, is_cloned, ..PlannedSnapshot::default() });
             }
             Source::Directory { path, snapshot } => (Location::Directory(path), snapshot),
             Source::Store { store, snapshot } => (Location::Store(store), snapshot),
         };
         let resource = self.wanted.resource.as_deref();
+        let cluster = self.wanted.original(cluster);
         let selection = location.select(fleet, (cluster, resource), snapshot.as_deref()).await?;
-        let mut planned = PlannedSnapshot::default();
+        let mut planned = PlannedSnapshot { is_cloned, ..PlannedSnapshot::default() };
         match &selection.selected {
             Selected::Latest(candidates) => {
                 if let Some((_, newest)) = candidates.verified.first() {
@@ -91,6 +97,12 @@ impl RestoreRequest {
                 manifest.name,
                 manifest.recipients.join(" or ")
             ));
+        }
+        if self.wanted.clone_of.is_some()
+            && !manifest.encryption_keys.is_empty()
+            && identity.is_empty()
+        {
+            return Err(CLONE_NEEDS_BUNDLE.to_owned());
         }
         let refusal = refuse_origin(cluster, version, &self.wanted, &origin(manifest.clone()));
         refusal.map_or(Ok(()), |refusal| Err(refusal.to_string()))

@@ -57,7 +57,7 @@ impl PlannedSnapshot {
     pub async fn notices(self, fleet: &Fleet, claim: &Claim) -> Vec<(&'static str, Vec<String>)> {
         let Some(manifest) = &self.manifest else { return Vec::new() };
         let mut unreadable = Vec::new();
-        if !manifest.encryption_keys.is_empty() {
+        if !manifest.encryption_keys.is_empty() && !self.is_cloned {
             let record = Consumers::name(claim);
             // A new host has no record.
             let known = fleet.observe(async |_, host| host.records(&[&record]).await).await;

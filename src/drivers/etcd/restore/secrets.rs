@@ -5,6 +5,9 @@ use formats::consumers::Consumers;
 use host::messages::SecretEncryption;
 use planner::control_plane::{Kms, NamedKey};
 
+/// The reason why a clone could not read the Secrets of a snapshot.
+pub(super) const CLONE_NEEDS_BUNDLE: &str = "a clone takes the keys of the Secrets from the recovery bundle in the snapshot. Set `recovery_identity` of the provider, or HA_RECOVERY_IDENTITY, to the private key of one of the original's `recovery_recipients`. If the original has none, add one there, apply, and use the snapshot of that apply";
+
 /// The Secrets of a snapshot, by their chance of being readable after the restore. Each entry describes the Secrets of one key, such
 /// as `3 with the aescbc key "key1"`.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -59,16 +62,22 @@ fn may_have(fingerprints: &str, provider: &str, key: &str) -> bool {
 /// Returns a warning for each encryption key in the manifest that the control plane no longer has. Both key lists are comma-separated.
 pub(super) fn missing_keys(manifest: &Manifest, known: &Consumers) -> Vec<String> {
     let (known, snapshot) = (known.encryption_keys(), &manifest.name);
+    let is_of_other_cluster =
+        !known.is_empty() && !manifest.encryption_keys.keys().any(|it| known.contains_key(it));
     let mut found = Vec::new();
     for (control_plane, keys) in &manifest.encryption_keys {
-        let Some(now) = known.get(control_plane) else { continue };
+        let now = match known.get(control_plane) {
+            Some(now) => now.clone(),
+            None if is_of_other_cluster => known.values().cloned().collect::<Vec<_>>().join(","),
+            None => continue,
+        };
         let missing = keys.split(',').filter(|key| !now.split(',').any(|it| it == *key));
         found.extend(missing.map(|key| match key {
             Kms::NAME => format!(
                 "the Secrets of {control_plane} in {snapshot} are encrypted by a KMS plugin. Run the plugin, and keep `kms.socket` set until an apply has re-encrypted them"
             ),
             key => format!(
-                "the Secrets of {control_plane} in {snapshot} are encrypted with the key {key}, but its nodes only have {now}. To read them, restore that key from a recovery bundle that was made at the time of the snapshot"
+                "the Secrets of {control_plane} in {snapshot} are encrypted with the key {key}, but the nodes only have {now}. To read them, restore that key from a recovery bundle that was made at the time of the snapshot. To copy another cluster, set `restore.clone_of`"
             ),
         }));
     }
@@ -104,6 +113,8 @@ mod tests {
         let reported = missing_keys(&of(key("ha-kms,one")), &known(Some("one")));
         assert!(matches!(&reported[..], [it] if it.contains("`kms.socket`")), "{reported:?}");
         assert_eq!(missing_keys(&of(key("two,one")), &known(Some("one"))).len(), 1);
+        let of_other = BTreeMap::from([("other".to_owned(), "old".to_owned())]);
+        assert_eq!(missing_keys(&of(of_other), &known(Some("new"))).len(), 1);
         for (manifest, known) in [
             (of(key("one")), known(Some("two,one"))),
             (of(key("one")), known(Some("one"))),

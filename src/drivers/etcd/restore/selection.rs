@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use formats::backup::lineage::inherits;
 use formats::backup::{
     Compression, Manifest, ObjectStore, Selection as Filter, UnixSeconds, is_future, is_of, object,
     time_in,
 };
-use planner::etcd::restore::are_related;
 use planner::health::{CommonCause, Unusable};
 
 use crate::drivers::backup::{Stored, stored, stored_in};
@@ -158,8 +158,8 @@ pub(super) struct Candidates {
 }
 
 impl Candidates {
-    /// Selects the snapshots of the cluster with the ID `resource`, or else those of a related cluster. A cluster that is being
-    /// created has no ID, and selects by its name. Fails if there is no snapshot, or if they come from several clusters.
+    /// Selects the snapshots of the cluster with the ID `resource`, or else those that it has inherited. Without an ID, it selects
+    /// by the name. Fails if there is no snapshot, or if the cluster of the newest one does not continue the others.
     fn of(
         mut found: Stored,
         location: Location<'_>,
@@ -170,10 +170,12 @@ impl Candidates {
             found.snapshots.iter().any(|it| Some(it.1.cluster_resource.as_str()) == resource);
         found.snapshots.retain(|(_, it)| match resource {
             Some(resource) if has_own => it.cluster_resource == resource,
-            Some(resource) => are_related(resource, &it.cluster_resource),
+            Some(resource) => {
+                it.cluster == cluster && inherits(resource, &it.cluster_resource, it.taken)
+            }
             None => it.cluster == cluster,
         });
-        let unusable = found.unverified.into_iter().map(|(name, (_, why))| (name, why));
+        let unusable = found.unverified.iter().map(|(name, (_, why))| (name.clone(), why.clone()));
         let suspect = found.snapshots.extract_if(.., |it| it.1.corrupt_alarm);
         let suspect = suspect.map(|(_, it)| (it.name, UNDER_ALARM.to_owned()));
         let mut unusable: Vec<_> = unusable.chain(suspect).collect();
@@ -189,8 +191,10 @@ impl Candidates {
             });
         };
         // If the snapshots come from several clusters, the newest may belong to a clone that runs elsewhere.
+        let mut line = found.predecessors(&newest.cluster_resource);
+        line.insert(newest.cluster_resource.clone());
         let mut all = found.snapshots.iter().map(|it| &it.1);
-        if let Some(other) = all.find(|it| it.cluster_resource != newest.cluster_resource) {
+        if let Some(other) = all.find(|it| !line.contains(&it.cluster_resource)) {
             return Err(format!(
                 "{} and the newest snapshot come from two different clusters named {cluster}. Set `restore.snapshot` to the snapshot to restore",
                 other.name
@@ -312,6 +316,23 @@ mod tests {
         let lines = all.describe(&all.verified[0].1, 200);
         assert_eq!(lines[1], format!("The newer snapshot {} is skipped: {UNDER_ALARM}", name(200)));
         assert!(named(found(), &name(200)).unwrap().is_some());
+    }
+
+    #[test]
+    fn selects_latest_of_successor_unless_predecessor_runs() {
+        let first = "11111111-1111-4111-8111-111111111111";
+        let second = formats::backup::lineage::successor_id(first, first, 150);
+        let latest = |owners: &[&str]| {
+            let mut found = listing(&[100, 200, 300][..owners.len()], &[]);
+            for ((_, manifest), owner) in found.snapshots.iter_mut().zip(owners) {
+                manifest.cluster_resource = (*owner).to_owned();
+            }
+            let all = Candidates::of(found, Location::Directory("/srv"), "prod", None)?;
+            Ok::<_, String>(all.verified[0].1.taken)
+        };
+        assert_eq!(latest(&[first, &second]), Ok(200));
+        assert!(latest(&[first, first, &second]).unwrap_err().contains("two different clusters"));
+        assert!(latest(&[first, "empty"]).unwrap_err().contains("two different clusters"));
     }
 
     #[test]

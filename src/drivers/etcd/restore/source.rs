@@ -1,16 +1,19 @@
 //! Retrieval of the snapshot to restore. It is verified on one host before any other gets it.
 
 use formats::backup::Manifest;
+use formats::backup::lineage::successor_id;
 use formats::recovery::open;
 use host::messages::UnpackSnapshotReply;
 use host::{Feed, Host, HostError, HostName};
 use planner::artifacts::Digest;
-use planner::etcd::restore::{Foreign, Found, Origin, descendant_id, verified_snapshot_path};
+use planner::etcd::restore::{Foreign, Found, Origin, verified_snapshot_path};
 use planner::etcd::state_directory;
 
 use super::confirmation::origin;
-use super::notices::{HOLDS_API_SERVERS, UNCERTAIN_KEYS, UNENCRYPTED, UNREADABLE, before_upgrade};
-use super::secrets::{Secrets, missing_keys};
+use super::notices::{
+    HOLDS_API_SERVERS, UNCERTAIN_KEYS, UNENCRYPTED, UNREADABLE, before_upgrade, now,
+};
+use super::secrets::{CLONE_NEEDS_BUNDLE, Secrets, missing_keys};
 use super::selection::Location;
 use super::verification::Verified;
 use super::{Restore, Source};
@@ -38,10 +41,12 @@ impl Restore<'_, '_> {
             [] => (None, Some(self.inspect_foreign(&reply)?)),
             _ => (Some(self.inspect_own(&reply)?), None),
         };
-        // A snapshot without a manifest names no ancestor, so a cluster that is created from it keeps its random ID.
-        if let Some(origin) = origin.as_ref().filter(|_| self.has_no_id_yet()) {
+        if self.is_clone() {
+            self.check_clone(&reply)?;
+        }
+        if let Some(origin) = origin.as_ref().filter(|it| self.continues(it)) {
             let own = &mut self.cluster.run_config.own;
-            own.id = descendant_id(&origin.resource, &own.id);
+            own.id = successor_id(&origin.resource, &own.id, now().max(origin.taken));
             own.claim.given = Some(own.id.clone());
         }
         let (size, revision) = (reply.size, reply.revision);
@@ -52,13 +57,35 @@ impl Restore<'_, '_> {
         Ok(())
     }
 
+    fn is_clone(&self) -> bool {
+        self.requested.wanted.clone_of.is_some()
+    }
+
+    /// Returns true if the cluster is being created in the place of the snapshot's cluster. Any other cluster keeps its random ID.
+    fn continues(&self, origin: &Origin) -> bool {
+        let has_name = origin.cluster == self.cluster.run_config.desired.name.as_str();
+        self.has_no_id_yet() && has_name && !self.is_clone()
+    }
+
+    /// Checks that the control plane of a clone will be able to read the Secrets. A new control plane may then adopt the objects.
+    fn check_clone(&mut self, reply: &UnpackSnapshotReply) -> Result<(), HostError> {
+        let is_encrypted =
+            !Secrets::of(&reply.secrets, &self.known_clients()).are_all_unencrypted();
+        let needs_bundle = is_encrypted || !reply.recovery_bundle.is_empty();
+        if needs_bundle && !self.opens_bundle(reply) {
+            return Err(self.failed(CLONE_NEEDS_BUNDLE));
+        }
+        self.is_adoptable = !self.has_clients();
+        Ok(())
+    }
+
     /// Reads the origin of a snapshot from its manifest, and warns of Secrets that cannot be decrypted.
     fn inspect_own(&mut self, reply: &UnpackSnapshotReply) -> Result<Origin, HostError> {
         let manifest = Manifest::parse_any(&reply.manifest);
         let manifest = manifest.map_err(|it| self.failed(&it.to_string()))?;
         let known = self.known_clients();
-        self.notify(UNREADABLE, missing_keys(&manifest, &known));
         if !self.brings_keys(reply) {
+            self.notify(UNREADABLE, missing_keys(&manifest, &known));
             self.warn_of_unreadable(&Secrets::of(&reply.secrets, &known));
         }
         self.notify(HOLDS_API_SERVERS, before_upgrade(&manifest));
@@ -86,7 +113,7 @@ impl Restore<'_, '_> {
             self.warn_of_unreadable(&secrets);
             secrets.unreadable.clear();
         }
-        if !secrets.uncertain.is_empty() {
+        if !secrets.uncertain.is_empty() && !self.is_clone() {
             let line = format!(
                 "The snapshot has encrypted Secrets ({}), and no manifest that identifies their keys. They are readable only if the snapshot is from a control plane that uses this cluster",
                 secrets.uncertain.join(", ")
@@ -107,11 +134,15 @@ impl Restore<'_, '_> {
         self.cluster.observations.values().any(|it| !it.consumers.is_empty())
     }
 
-    /// Returns true if the next control plane can recover its keys from the bundle in the snapshot. A control plane that already uses
-    /// the cluster keeps its own keys.
+    /// Returns true if the control plane will take keys from the bundle in the snapshot. One that already uses the cluster does so only
+    /// for a clone.
     fn brings_keys(&self, reply: &UnpackSnapshotReply) -> bool {
+        (self.is_clone() || !self.has_clients()) && self.opens_bundle(reply)
+    }
+
+    fn opens_bundle(&self, reply: &UnpackSnapshotReply) -> bool {
         let identity = self.requested.identity.as_ref().and_then(|it| it.expose().parse().ok());
-        !self.has_clients() && identity.is_some_and(|it| open(&reply.recovery_bundle, &it).is_ok())
+        identity.is_some_and(|it| open(&reply.recovery_bundle, &it).is_ok())
     }
 
     fn warn_of_unreadable(&mut self, secrets: &Secrets) {

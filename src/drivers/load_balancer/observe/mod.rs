@@ -18,20 +18,21 @@ use planner::health::Finding;
 use planner::host::{MachineId, Owner};
 use planner::launch::Launched;
 use planner::load_balancer::{
-    Backend, Desired, Facts, FileState, Keepalived, Process, Reason, Running, is_other_router,
-    vrrp_interface,
+    Backend, Desired, Facts, FileState, Keepalived, Process, Reason, Rival, Running,
+    is_other_router, vrrp_interface,
 };
 
 use self::files::{by_path, edited, file_state, on_disk, with_edited_config};
 use self::host_facts::{HostFacts, State, versions};
 use self::launch::Records;
 use self::proxy_status::answer;
+use super::checks::neighbours::rival;
 use super::layout::{HostLayout, StartSettings, Wanted};
 use super::perform::peers;
 use super::run_config::RunConfig;
 use crate::drivers::agent_service::needrestart;
 use crate::drivers::records::{LoadBalancerRecord, RecordType as _};
-use crate::drivers::{Marker, Recorded, Running as Service, SeenHost, record_name, stamp_path};
+use crate::drivers::{Marker, Recorded, Running as Service, SeenHost, stamp_path};
 use crate::engine::FleetKey;
 
 /// The observed state of a node that answered every request.
@@ -69,6 +70,8 @@ pub struct HostObservation {
     is_checker_stopped: bool,
     /// True if only the monitor needs a restart. A start or a reload of the proxy would include that.
     pub(super) is_monitor_outdated: bool,
+    /// Another load balancer on the host that has the desired virtual IP or router ID.
+    pub(super) rival: Option<Rival>,
     host_key: Option<String>,
 }
 
@@ -184,8 +187,7 @@ pub(super) async fn observe(
     run_config: &RunConfig,
     occasion: Occasion,
 ) -> Result<HostObservation, HostError> {
-    let name = record_name(&run_config.own.claim);
-    let records = async { host.records(&[&name]).await };
+    let records = async { host.records(&[]).await };
     let config = vrrp_config(host, layout, &run_config.desired);
     let peers = peers::read(host, layout.files());
     let ((starts, facts), records, peers, config) =
@@ -247,6 +249,7 @@ pub(super) async fn observe(
     let manages_previous_address =
         desired.virtual_ip.is_some() && keepalived == Keepalived::Running { is_current: false };
     Ok(HostObservation {
+        rival: rival(&records, run_config),
         facts: Facts {
             machine: MachineId(facts.machine_id.clone()),
             owner: run_config.own.owner(&recorded),

@@ -23,6 +23,7 @@ use super::checks::confinement;
 use super::checks::conflicts::ADDRESS_PROBE_TIME;
 use super::layout::HostLayout;
 use super::observe::HostObservation;
+use crate::drivers::agent_service::remove_program;
 use crate::drivers::launches;
 use crate::drivers::load_balancer::observe::launch::RELOAD_IS_DUE;
 use crate::drivers::services::{UNITS, put_stamp, write_unit};
@@ -219,6 +220,7 @@ impl Balancer<'_> {
             if let Some(file) = found.and_then(|it| it.wanted.needrestart.as_ref()) {
                 host.remove(&file.path, false).await?;
             }
+            remove_program(&host, &layout.files().probe()).await?;
             remove_own_files(&host, layout.files().directory(), Files::is_own).await?;
             host.remove_record(&record_name(claim)).await.map(drop)
         });

@@ -7,7 +7,7 @@ mod refresh;
 
 use std::sync::Arc;
 
-use host::Target;
+use host::{Locked, Target};
 use planner::Kind;
 use planner::artifacts::Project;
 use planner::control_plane::{Observed, Refusal, postponed};
@@ -200,6 +200,7 @@ impl Converges for ControlPlane {
             programs: Arc::new(programs(client, Project::Kubernetes)?),
             recovery,
             etcd_recovery,
+            identity: client.recovery_identity().ok().cloned(),
             is_route_open,
             old_hosts: if is_new { migration::old_hosts(client, wanted)? } else { None },
             etcd: access,
@@ -237,7 +238,8 @@ impl Converges for ControlPlane {
         let (destroyed, desired) = (destroyed.is_some(), run_config.desired.clone());
         let mut network = None;
         if !destroyed {
-            let offered = async |key: FleetKey, _| Ok(needs(&layouts[&key]));
+            let offered =
+                async |key: FleetKey, host: Locked| needs(&host, &layouts[&key], &run_config).await;
             fleet.preflight(awaited, offered).await?;
             let needs = network_needs(&run_config);
             let of = (&run_config.own, &layouts);
@@ -247,6 +249,10 @@ impl Converges for ControlPlane {
             .within(run)
             .undoing(trial.state.failed());
         let mut converged = converge_with_rotation(&mut world, run, trial).await;
+        // The hosts may have needed no step, because they are lost or an interrupted destroy has cleaned them.
+        if destroyed && converged.stopped.is_none() {
+            Box::pin(world.unregister_from_etcd()).await;
+        }
         let is_done = converged.stopped.is_none() && !destroyed && !trial.is_undo();
         let end = converged.observed.as_ref().filter(|_| is_done);
         let left = end.and_then(|it| postponed(&desired, it)).map(|it| postponement::warning(&it));

@@ -77,7 +77,8 @@ pub(crate) fn is_expected(
     if let Some(prior) = prior {
         return is_lost && (has_bundle || can_open_etcd_bundle(client, prior));
     }
-    let is_restored = 0 < planned.etcd.or_default().generation.or_default();
+    let etcd = planned.etcd.or_default();
+    let is_restored = 0 < etcd.generation.or_default() && etcd.clone_of.is_null();
     let has_restored_bundle = is_restored && can_open_etcd_bundle(client, planned);
     has_bundle || has_restored_bundle
 }
@@ -93,6 +94,14 @@ fn recipients(model: &ControlPlaneModel) -> BTreeSet<String> {
     model.recovery_recipients.known().into_iter().flatten().cloned().collect()
 }
 
+/// Returns true if the plan may make etcd a clone, for which the keyring changes.
+fn may_be_cloned(prior: Option<&ControlPlaneModel>, planned: &ControlPlaneModel) -> bool {
+    let etcd = planned.etcd.or_default();
+    let before = prior.and_then(|it| it.etcd.known()?.clone_number());
+    let is_unknown = planned.etcd.is_unknown() || etcd.clone_of.is_unknown();
+    is_unknown || etcd.clone_of.is_known() && etcd.clone_number() != before
+}
+
 /// Plans `recovery_bundle`. Each sealing gives a different ciphertext, so the value is kept unless the keys or recipients change.
 pub(crate) fn plan_bundle(
     prior: Option<&ControlPlaneModel>,
@@ -100,7 +109,8 @@ pub(crate) fn plan_bundle(
     changes_keys: bool,
     findings: &Findings,
 ) {
-    let is_outdated = changes_keys || findings.may_have(About::Bundle);
+    let is_outdated =
+        changes_keys || findings.may_have(About::Bundle) || may_be_cloned(prior, planned);
     let inputs = |model: &ControlPlaneModel| {
         let has_previous = generations(model).is_some_and(|it| 1 < it.service_account_key);
         let trusts =
@@ -229,7 +239,7 @@ pub(crate) fn from_etcd(
     }
     let identity = client.recovery_identity().ok();
     let (cas, last) = expectations(identity, planned, prior, desired)?;
-    Ok(Some(EtcdRecovery { identity: identity.cloned(), cas, last }))
+    Ok(Some(EtcdRecovery { cas, last }))
 }
 
 fn unseal(text: &str, identity: &Secret<String>) -> Result<Bundle, OpenError> {
@@ -281,6 +291,7 @@ pub(crate) fn explain(why: &RecoveryError, has_state: bool) -> Diagnostic {
             let why = format!("`encryption_at_rest` does not match `recover_from`: {why}");
             Diagnostic::error(SUMMARY, why).at(Path::root("encryption_at_rest"))
         }
+        RecoveryError::Original => error.hint("Remove `recover_from`. A clone finds the keys of its Secrets in the snapshot."),
         RecoveryError::Newer(key, sealed) => {
             error.hint(&format!("Set `rotations.{key}` to {sealed}."))
         }

@@ -135,6 +135,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         etcd: Etcd {
             endpoints,
             generation: u64::try_from(*etcd.generation.known()?).ok()?,
+            clone: etcd.clone_number(),
             election_timeout: etcd.election_timeout.known().copied(),
         },
         route: Route::allowed_by(&etcd.ca_certificate.or_default(), &api_server.arguments),

@@ -129,9 +129,12 @@ fn omit_if_unknown<T: Typed>(value: &mut Value<T>, placeholders: &mut Placeholde
 
 fn etcd(etcd: &mut Value<EtcdAccessModel>, placeholders: &mut Placeholders, free: &str) {
     placeholders.value(etcd, EtcdAccessModel::default());
-    let Value::Known(EtcdAccessModel { endpoints, generation, election_timeout, .. }) = etcd else {
+    let Value::Known(EtcdAccessModel { endpoints, generation, clone_of, election_timeout, .. }) =
+        etcd
+    else {
         return;
     };
+    omit_if_unknown(clone_of, placeholders);
     omit_if_unknown(election_timeout, placeholders);
     placeholders.value(generation, 0);
     // If all of `etcd` was unknown, its endpoints need a placeholder too.

@@ -278,12 +278,13 @@ pub(crate) fn unrecoverable(identity: &str) -> Diagnostic {
 }
 
 /// Returns samples of the diagnostics for a bundle that is older or newer than the configuration.
-pub(crate) fn bundles_of_other_times() -> [Diagnostic; 4] {
+pub(crate) fn bundles_of_other_times() -> [Diagnostic; 5] {
     use crate::drivers::control_plane::RecoveryError;
     [
         recovery::explain(&RecoveryError::Newer("encryption_key".to_owned(), 2), true),
         recovery::explain(&RecoveryError::OutdatedCa("ca".to_owned(), 2), false),
         recovery::explain(&RecoveryError::OtherCa("ca_certificate"), true),
+        recovery::explain(&RecoveryError::Original, false),
         recovery::without_kms(),
     ]
 }

@@ -139,7 +139,7 @@ async fn predicts_same_steps_as_apply() {
             "write the backup settings and unit on a, c, d",
             "take a snapshot on a, c, d",
             "start the backup service on a, c, d with the current settings",
-            "remove the backup service from b and keep the snapshots: no longer in `cluster.hosts`",
+            "remove the backup service from b: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host keeps the newest",
         ],
     )
     .await;
@@ -253,7 +253,7 @@ async fn updates_agents_host_by_host() {
     changes.retain(|it| !it.contains(" /var/lib/ha"));
     let update = |at: &str| {
         [
-            format!("{at}: place the agent at /usr/local/lib/ha/backup/ha-agent"),
+            format!("{at}: place the agent at /usr/local/lib/ha/backup-prod_nightly/ha-agent"),
             format!("{at}: enable etcd-backup-prod_nightly.service"),
             format!("{at}: restart etcd-backup-prod_nightly.service"),
         ]

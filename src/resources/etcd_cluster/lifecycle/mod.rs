@@ -189,6 +189,7 @@ impl Converges for EtcdCluster {
             known: cluster_id(wanted).map(ClusterId),
             previous: prior.and_then(cluster_id).map(ClusterId),
             clients_trust_new_ca: wanted.clients_trust_new_ca.or_default(),
+            lost_control_planes: wanted.lost_control_planes.or_default(),
             generation: restore::last_generation(prior.or((!is_new).then_some(wanted))),
             last: last.collect(),
             evidence: private.consistency.evidence.clone(),
@@ -257,6 +258,12 @@ impl Converges for EtcdCluster {
         let mut world = World::new(fleet, run_config, layouts, destroyed)
             .with_clients(&reach)
             .undoing(&trial.state.to_undo());
+        if destroyed && !desired.is_protected {
+            let dependents = Box::pin(world.find_dependents()).await;
+            if !dependents.is_empty() {
+                return Err(Stopped::Refused(Box::new(Refusal::InUse(Vec::from_iter(dependents)))));
+            }
+        }
         let mut notices = Diagnostics::new();
         if !destroyed
             && restores.is_none()

@@ -15,7 +15,7 @@ use tfplugin::schema::{Change, Check};
 use tfplugin::value::{Datum, Number, Set, Value};
 
 use self::defragmentation::DefragmentationModel;
-use super::restore::{RestoreModel, access_generation};
+use super::restore::{RestoreModel, access_clone_of, access_generation};
 use crate::attributes::ca_settings::{self, CaModel, CaSettings, generation};
 use crate::attributes::certificates::CertificatesModel;
 use crate::attributes::etcd_access::{EtcdAccessHostModel, EtcdAccessModel};
@@ -111,6 +111,9 @@ model! {
         restore: Value<RestoreModel> = optional().changes("a higher `generation` replaces the data; any other change is only saved in the state"),
         /// Names of members whose machines are permanently gone. A destroy or a restore does not wait for them.
         lost_hosts: Value<BTreeSet<String>> = optional().default(Datum::Set(Set(Vec::new()))).records_change(),
+        /// Names of control planes that are gone for good, but that the hosts still record as users of the cluster. A destroy is refused
+        /// while any other control plane is recorded. A restore does not wait for these, and need not name them.
+        lost_control_planes: Value<BTreeSet<String>> = optional().records_change(),
         /// Whether destroying the cluster is refused.
         deletion_protection: Value<bool> = optional().default(true).records_change(),
         /// What happens to the data on a destroy, and on a host that leaves `members`: `keep` renames it to `*.aside-*`, and `purge`
@@ -193,6 +196,7 @@ pub(super) fn complete(model: &mut EtcdClusterModel) {
         ca_certificate: model.ca_certificate.clone(),
         hosts: Value::Known(hosts),
         generation,
+        clone_of: access_clone_of(model),
         election_timeout: long_election_timeout(model),
     });
 }

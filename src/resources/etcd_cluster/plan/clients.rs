@@ -44,7 +44,8 @@ pub(crate) async fn preview(
     let error = async {
         let (observations, _) = observe_all(&hosts, &layouts, &run_config).await;
         if let Some(request) = &request {
-            let names = unreachable_clients(&observations, &connect, &request.destroyed).await;
+            let mut names = unreachable_clients(&observations, &connect, &request.destroyed).await;
+            names.retain(|name| !planned.lost_control_planes.or_default().contains(name));
             if !names.is_empty() {
                 return Some(restore::explain(&Refusal::Clients(names)));
             }

@@ -1,23 +1,23 @@
-//! The `restore` attribute of `ha_etcd_cluster`: its schema, validation and plan.
+//! The `restore` attribute of `ha_etcd_cluster`, and its plan.
 
 mod guard;
 mod preview;
+mod schema;
 mod source;
 
 use std::collections::BTreeMap;
 
 use planner::Kind;
-use planner::etcd::restore::{
-    Clients, MAX_GENERATION, Observed, Refusal, Step, Subject, Wanted, next, predict,
-};
-use planner::etcd::{Desired, Name};
+use planner::etcd::Desired;
+use planner::etcd::restore::{Clients, Observed, Refusal, Step, Subject, Wanted, next, predict};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
-use tfplugin::model;
 use tfplugin::model::configured;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 pub(super) use self::preview::{LOOKUP_TIMEOUT, preview, warnings};
+use self::schema::at;
+pub(super) use self::schema::{RestoreModel, check};
 use self::source::ConfiguredSource;
 use super::model::{EtcdClusterModel, members};
 use super::plan::{forecast, moves, steps};
@@ -32,107 +32,6 @@ use crate::lifecycle::import::import_command;
 use crate::provider::host_model::{HostModel, target};
 use crate::provider::{Client, Unresolved};
 use crate::reports::explain::refused;
-
-model! {
-    /// A restore of the cluster's data. Each generation is restored once. The hosts store the generation, so losing the Terraform state
-    /// does not repeat a restore.
-    pub(crate) struct RestoreModel {
-        /// Number of the restore. Raising it replaces the cluster's data. It cannot be lowered.
-        generation: Value<i64> = required().check(between(1, MAX_GENERATION_I64)),
-        /// Source of the data: `snapshot`, or `survivor` for the most recent data among the surviving members. With `survivor`, writes
-        /// that only the lost members had are lost.
-        from: Value<String> = optional().default("snapshot").check(one_of(&["snapshot", "survivor"])),
-        /// Key of the member whose data is kept, with `from = "survivor"`. Required if the members have different data and no majority
-        /// agrees. The data of the other members is set aside, so `discard_current_data` is not needed.
-        member: Value<String> = optional().check(text("a key of `members`", |it| it.parse::<Name>().is_ok())),
-        /// Name of an entry in the provider's `object_stores`. The hosts download the snapshot from it, and receive the credentials
-        /// only for that download. Set exactly one of `store`, `file` and `directory`.
-        store: Value<String> = optional(),
-        /// Path of a snapshot on the machine that runs Terraform: one of `ha_etcd_backup`, of `etcdctl snapshot save`, or of K3s or
-        /// RKE2. Compression and age encryption are recognised by content; an encrypted file needs the provider's `recovery_identity`.
-        /// A manifest next to the file is used: `NAME.json` of an `ha_etcd_backup`, or `FILE.manifest.json` of `snapshot --output`. A
-        /// snapshot without a manifest may come from any cluster, and from the configured minor version of etcd or the one before.
-        file: Value<String> = optional(),
-        /// Directory on the hosts in which an `ha_etcd_backup` stores its snapshots.
-        directory: Value<String> = optional().check(text("an absolute path", |it| it.starts_with('/') && !it.ends_with('/'))),
-        /// Name of a snapshot in `store` or `directory`, the exact name of another tool's file there, or `latest` for the newest
-        /// verified snapshot. `latest` skips damaged snapshots and those that were taken under a CORRUPT alarm. `before-upgrade`
-        /// stands for the snapshot from before the last minor upgrade of Kubernetes. Warnings of the plan and the apply name the snapshot
-        /// that is used.
-        snapshot: Value<String> = optional().default("latest").check(text("a name without `/`", |it| !it.is_empty() && !it.contains('/'))),
-        /// Allows a snapshot of another cluster: set it to `cluster_resource` from the snapshot's manifest. By default, a restore
-        /// accepts only snapshots of this cluster and of the clusters that it was created from.
-        cluster_resource: Value<String> = optional().check(text("the `id` of an `ha_etcd_cluster`", |it| !it.is_empty())),
-        /// Confirms that all writes since the snapshot may be lost. Required while the cluster has a quorum.
-        discard_current_data: Value<bool> = optional().default(false),
-        /// Confirms that you have stopped the API servers that the provider cannot reach or does not manage. Not needed for the machines
-        /// of members in `lost_hosts`.
-        clients_stopped: Value<bool> = optional().default(false),
-        /// Accepts a database without the checksum that etcd appends to a snapshot, such as a copy of `member/snap/db`. Only its
-        /// structure is checked, so a changed value goes unnoticed. Default: `false`.
-        allow_missing_checksum: Value<bool> = optional(),
-        /// Accepts a snapshot without a manifest although its Kubernetes Secrets are encrypted with a key that no control plane of
-        /// this cluster has. Set it if `recover_from` of `ha_control_plane` brings that key. Default: `false`.
-        allow_unreadable_secrets: Value<bool> = optional(),
-    }
-}
-
-#[expect(clippy::cast_possible_wrap, reason = "the value is far below `i64::MAX`")]
-const MAX_GENERATION_I64: i64 = MAX_GENERATION as i64;
-
-fn at(name: &'static str) -> Path {
-    Path::root("restore").attribute(name)
-}
-
-/// Validates the known values of `restore`, without regard to the state.
-pub(super) fn check(model: &EtcdClusterModel) -> Diagnostics {
-    let Value::Known(restore) = &model.restore else { return Diagnostics::new() };
-    let error = |name, detail: &str| {
-        Diagnostics::from(Diagnostic::error("Invalid restore source", detail).at(at(name)))
-    };
-    if restore.member.is_known() && !restore.from.is_unknown() && restore.from != "survivor".into()
-    {
-        return error(
-            "member",
-            "`member` applies only to `from = \"survivor\"`. Set that, or remove `member`.",
-        );
-    }
-    let sources =
-        [("store", &restore.store), ("file", &restore.file), ("directory", &restore.directory)];
-    // An unknown value may turn out to be null.
-    let is_open = sources.iter().any(|it| it.1.is_unknown());
-    let given: Vec<_> = sources.iter().filter(|it| it.1.is_known()).map(|it| it.0).collect();
-    let is_latest = restore.snapshot.known().is_none_or(|it| it == "latest");
-    let from = match &restore.from {
-        // Two sources are invalid for any value of `from`.
-        Value::Unknown if given.len() < 2 => return Diagnostics::new(),
-        Value::Unknown | Value::Null => None,
-        Value::Known(from) => Some(from.as_str()),
-    };
-    match (from, given[..].as_ref()) {
-        (Some("survivor"), []) => Diagnostics::new(),
-        (Some("survivor"), [one, ..]) => {
-            let detail = format!(
-                "With `from = \"survivor\"`, the data comes from a surviving member. Remove `{one}`."
-            );
-            error(one, &detail)
-        }
-        (_, []) if is_open => Diagnostics::new(),
-        (_, []) => error(
-            "directory",
-            "None of `file`, `directory` and `store` is set. Set exactly one of them.",
-        ),
-        (_, ["file"]) if !is_latest => {
-            let detail = "`file` already names the snapshot. Remove `snapshot`, which applies only to `store` and `directory`.";
-            error("snapshot", detail)
-        }
-        (_, [_]) => Diagnostics::new(),
-        (_, [_, second, ..]) => error(
-            second,
-            "More than one of `file`, `directory` and `store` is set. Set exactly one of them.",
-        ),
-    }
-}
 
 /// Returns the highest generation in the state, or 0 if there is none.
 pub(super) fn last_generation(prior: Option<&EtcdClusterModel>) -> u64 {
@@ -158,6 +57,19 @@ pub(super) fn access_generation(model: &EtcdClusterModel) -> Value<i64> {
             Value::Known(generation) => Value::Known(before.max(generation)),
             _ => Value::Unknown,
         },
+    }
+}
+
+/// Returns the value for `access.clone_of`, which belongs to the same restore as `access.generation`.
+pub(super) fn access_clone_of(model: &EtcdClusterModel) -> Value<String> {
+    let before = model.access.or_default();
+    let Value::Known(restore) = &model.restore else {
+        return if model.restore.is_unknown() { Value::Unknown } else { before.clone_of };
+    };
+    match (&restore.generation, &before.generation) {
+        (Value::Known(generation), Value::Known(last)) if generation <= last => before.clone_of,
+        (Value::Known(_), _) => restore.clone_of.clone(),
+        _ => Value::Unknown,
     }
 }
 
@@ -225,7 +137,12 @@ fn wanted(
     let restore =
         planned.restore.known().filter(|_| raises_generation(prior, planned) == Some(true))?;
     let written = ConfiguredSource::of(restore)?;
+    if restore.clone_of.is_unknown() || restore.control_planes.is_unknown() {
+        return None;
+    }
     Some(Wanted {
+        clone_of: restore.clone_of.known().cloned(),
+        control_planes: restore.control_planes.or_default(),
         generation: generation(restore)?,
         source: written.to_string(),
         is_from_survivor: matches!(written, ConfiguredSource::Survivor(_)),
@@ -233,6 +150,7 @@ fn wanted(
         discards: *restore.discard_current_data.known()?,
         clients_stopped: *restore.clients_stopped.known()?,
         resource: match &restore.cluster_resource {
+            Value::Null if restore.clone_of.is_known() => None,
             Value::Null => id.map(str::to_owned),
             other => Some(other.known()?.clone()),
         },
@@ -292,7 +210,10 @@ pub(super) fn plan(
     // An interrupted restore may have brought about the quorum by moving members to their new addresses. The apply checks this.
     let may_be_own = wanted.is_from_survivor && moves::changes_address(prior, desired);
     let has_quorum = has_usable_quorum(private, &wanted) && !is_begun && !may_be_own;
-    let observed = assumed(prior, planned, desired, &wanted, has_quorum);
+    let mut observed = assumed(prior, planned, desired, &wanted, has_quorum);
+    if !is_begun && !planned.lost_control_planes.is_unknown() {
+        observed.clients.all = &private.control_planes - &planned.lost_control_planes.or_default();
+    }
     let (steps, approved, refusal) = step_plan(planned, desired, &wanted, observed.clone());
     private.common.approved = approved;
     let warning = prior.filter(|_| refusal.is_none()).and_then(|prior| {

@@ -118,6 +118,7 @@ fn observed(
         before: None,
         after: None,
         faults: BTreeMap::new(),
+        rivals: BTreeMap::new(),
     }
 }
 

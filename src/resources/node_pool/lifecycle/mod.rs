@@ -52,6 +52,11 @@ impl Describes for NodePool {
         model.name.clone()
     }
 
+    fn full_name(model: &NodePoolModel) -> Value<String> {
+        let cluster = model.control_plane.known().and_then(|it| it.name.known());
+        cluster.zip(model.name.known()).map(|(cluster, name)| format!("{cluster}/{name}")).into()
+    }
+
     fn id(model: &mut NodePoolModel) -> &mut Value<String> {
         &mut model.id
     }

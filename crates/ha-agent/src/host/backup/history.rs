@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use formats::backup::{
     Found, Manifest, NEWEST_KEPT, Schedule, Settings, UnixSeconds, expected_size, expendable,
-    freeing, surplus, trusted_until,
+    freeing, surplus, trusted_until, with_inherited,
 };
 use formats::size::Size;
 
@@ -130,7 +130,8 @@ impl History {
     }
 
     fn list(&self) -> Result<Vec<Found>, AgentError> {
-        self.snapshot_dir.list(&self.root, self.settings.selection())
+        let of = self.settings.selection();
+        Ok(with_inherited(self.snapshot_dir.list(&self.root, of.of_any_resource())?, of.resource))
     }
 
     fn trusted(&self) -> UnixSeconds {

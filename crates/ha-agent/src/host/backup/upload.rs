@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use formats::backup::{
     Found, Keys, Manifest, Schedule, Selection, Settings, UnixSeconds, surplus, trusted_until,
+    with_inherited,
 };
 use tokio::time::sleep;
 
@@ -150,7 +151,8 @@ async fn tidy(
     schedule: &Schedule,
     covered: Option<UnixSeconds>,
 ) -> Result<(), AgentError> {
-    let all = store.list(settings.selection()).await?;
+    let of = settings.selection();
+    let all = with_inherited(store.list(of.of_any_resource()).await?, of.resource);
     let trusted = trusted_until(schedule, covered, clock::seconds());
     store.forget(surplus(&settings.retention, schedule, &all, trusted).collect()).await
 }

@@ -47,6 +47,8 @@ pub struct Etcd {
     pub endpoints: Vec<EtcdEndpoint>,
     /// The number of restores of the cluster. All components restart when it changes, to drop their caches.
     pub generation: u64,
+    /// A number that identifies the last restore, if that made the cluster a clone of another one.
+    pub clone: Option<u64>,
     /// The election timeout of the members, if it is longer than an API server waits for etcd by default.
     pub election_timeout: Option<Duration>,
 }

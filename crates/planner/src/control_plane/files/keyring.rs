@@ -3,12 +3,13 @@
 //! A node keeps all these keys in one file, so that each phase is one write. Encryption keys are never deleted from that file, because
 //! etcd snapshots need them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use sha256::{Sha256, hex};
 
 use crate::control_plane::phases::key_rotation::{KmsUse, Rotation};
 use crate::control_plane::{Component, Desired, EncryptionFile, EncryptionKey};
@@ -65,6 +66,11 @@ impl NamedKey {
         }
     }
 
+    /// Returns the text that stands for a borrowed key. Its name is of no use, because all control planes name their keys alike.
+    fn digest(&self) -> String {
+        Self::label("borrowed", &hex(&Sha256::digest(&self.secret)[..16]))
+    }
+
     /// Returns the text that stands for an inherited key in a comma-separated list of fingerprints.
     pub fn label(provider: &str, name: &str) -> String {
         format!("{provider}:{}", name.replace(',', "_"))
@@ -97,6 +103,12 @@ pub struct Keyring {
     /// whenever they load the first key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inherited: Vec<NamedKey>,
+    /// The encryption keys of the cluster that this one is a clone of. They only decrypt, and are deleted once no Secret needs them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub borrowed: Vec<NamedKey>,
+    /// The digests of the borrowed keys that were deleted. An API server's configuration has such a key until its restart.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub returned: BTreeSet<String>,
 }
 
 impl fmt::Debug for Keyring {
@@ -124,6 +136,24 @@ impl Keyring {
         keys
     }
 
+    /// Returns all keys that may decrypt a Secret.
+    pub fn decrypting_keys(&self) -> Vec<NamedKey> {
+        let own =
+            self.all_encryption_keys().map(|(generation, key)| NamedKey::own(generation, key));
+        own.chain(self.borrowed.clone()).chain(self.inherited.clone()).collect()
+    }
+
+    /// Replaces the borrowed keys.
+    pub fn borrow(&mut self, keys: Vec<NamedKey>) {
+        self.returned.extend(self.borrowed.iter().map(NamedKey::digest));
+        self.borrowed = keys;
+    }
+
+    /// Lists the keys in an encryption configuration that were borrowed earlier.
+    pub fn returned_in(&self, file: &EncryptionFile) -> Vec<NamedKey> {
+        file.keys.iter().filter(|key| self.returned.contains(&key.digest())).cloned().collect()
+    }
+
     /// Deletes the service account keys whose tokens are no longer accepted.
     pub fn delete_retired_keys(&mut self) {
         let Rotation { trusts_previous, newest, .. } = self.rotation;
@@ -137,6 +167,7 @@ impl Keyring {
         let own = self.keys_with_active_first().into_iter().map(|(_, key)| key.fingerprint());
         let inherited = self.inherited.iter().map(|key| NamedKey::label(&key.provider, &key.name));
         let mut all: Vec<_> = own.chain(inherited).collect();
+        all.extend(self.borrowed.iter().map(NamedKey::digest));
         match self.rotation.kms {
             KmsUse::None => {}
             KmsUse::Reads => all.push(Kms::NAME.to_owned()),
@@ -163,6 +194,7 @@ impl Keyring {
             let position = if self.rotation.encrypts_with_kms() { 0 } else { names.len() };
             names.insert(position, Kms::NAME.to_owned());
         }
+        names.extend(self.borrowed.iter().map(NamedKey::digest));
         if keys.iter().any(|(generation, _)| *generation == 1) {
             names.extend(self.inherited.iter().map(|it| NamedKey::label(&it.provider, &it.name)));
         }
@@ -179,7 +211,9 @@ impl Keyring {
         let own =
             if self.rotation.encrypts_with_kms() { [kms, secretbox] } else { [secretbox, kms] };
         let has_first_key = keys.iter().any(|(generation, _)| *generation == 1);
-        let inherited = if has_first_key { self.inherited_providers() } else { String::new() };
+        let borrowed = decrypting_providers(&self.borrowed);
+        let inherited =
+            if has_first_key { decrypting_providers(&self.inherited) } else { String::new() };
         Some(format!(
             "\
 apiVersion: apiserver.config.k8s.io/v1
@@ -188,7 +222,7 @@ resources:
 - resources:
   - secrets
   providers:
-{}{inherited}  - identity: {{}}
+{}{borrowed}{inherited}  - identity: {{}}
 ",
             own.concat()
         ))
@@ -208,17 +242,6 @@ resources:
             wanted.keys.iter().any(|it| !present.keys.contains(it) && !unused.contains(it));
         let adds_kms = wanted.has_kms && !present.has_kms;
         adds_key || adds_kms
-    }
-
-    /// Renders each inherited key as a provider of the encryption configuration.
-    fn inherited_providers(&self) -> String {
-        let mut text = String::new();
-        for key in &self.inherited {
-            let keys = json!({ "keys": [{ "name": key.name, "secret": key.secret }] });
-            // Writing to a string cannot fail.
-            let _ = writeln!(text, "  - {}: {keys}", key.provider);
-        }
-        text
     }
 
     /// Returns the names and contents of a component's service account key files in the PKI directory. There are none before the first
@@ -241,6 +264,17 @@ resources:
             Component::Scheduler => Vec::new(),
         }
     }
+}
+
+/// Renders each key as a provider of the encryption configuration. An API server tries all providers that have a key of the right name.
+fn decrypting_providers(keys: &[NamedKey]) -> String {
+    let mut text = String::new();
+    for key in keys {
+        let keys = json!({ "keys": [{ "name": key.name, "secret": key.secret }] });
+        // Writing to a string cannot fail.
+        let _ = writeln!(text, "  - {}: {keys}", key.provider);
+    }
+    text
 }
 
 /// Renders the control plane's own keys as a provider of the encryption configuration.

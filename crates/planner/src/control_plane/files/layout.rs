@@ -50,7 +50,8 @@ impl Layout {
         format!(
             "{}{}",
             self.root,
-            formats::service::AgentService::ETCD_PROXY.program(&self.binaries)
+            formats::service::AgentService::ETCD_PROXY
+                .program(&self.binaries, Some(self.name.as_str()))
         )
     }
 

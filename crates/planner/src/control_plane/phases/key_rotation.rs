@@ -53,6 +53,12 @@ pub struct Rotation {
     pub rewrite: Rewrite,
     /// True if tokens signed with older keys are accepted.
     pub trusts_previous: bool,
+    /// The number of the last restore that made the cluster a clone, once the keys of its original were borrowed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cloned: Option<u64>,
+    /// True while Secrets may be encrypted with those keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub borrows: bool,
 }
 
 /// The role of the KMS plugin.
@@ -86,6 +92,8 @@ pub enum Phase {
     Create,
     /// The new keys are accepted, but not yet used.
     Add,
+    /// The keys of the cluster that etcd is a clone of decrypt its Secrets, until `Rewrite`.
+    Borrow,
     /// The new keys start to encrypt and sign.
     Switch,
     /// A node may have stored Secrets unencrypted, or etcd was replaced, so `Rewrite` becomes due.
@@ -129,6 +137,10 @@ impl Rotation {
         }
         if 1 < service_account_key && !self.trusts_previous {
             mark.push_str("+retired");
+        }
+        mark.extend(self.cloned.map(|number| format!("+clone{number}")));
+        if self.borrows {
+            mark.push_str("+borrowed");
         }
         mark
     }
@@ -186,6 +198,14 @@ impl Rotation {
                     after.trusts_previous = true;
                 }
             }
+            Phase::Borrow => {
+                after.cloned = desired.etcd.clone;
+                after.borrows = true;
+                after.rewrite = Rewrite::Pending;
+                if desired.kms.is_some() && self.kms == KmsUse::None {
+                    after.kms = KmsUse::Reads;
+                }
+            }
             Phase::Switch => {
                 after.active = self.newest;
                 if desired.encryption == Encryption::Kms {
@@ -197,6 +217,7 @@ impl Rotation {
             Phase::RequireRewrite => after.rewrite = Rewrite::Pending,
             Phase::Rewrite => {
                 after.rewrite = Rewrite::Done(desired.etcd.generation);
+                after.borrows = false;
                 if self.kms == KmsUse::Reads {
                     after.kms = KmsUse::None;
                 }
@@ -222,6 +243,9 @@ impl fmt::Display for Phase {
         f.write_str(match self {
             Self::Create => "create the encryption and service account keys",
             Self::Add => "add the new keys next to the previous ones",
+            Self::Borrow => {
+                "take the keys of the cloned Secrets from the recovery bundle of the original"
+            }
             Self::Switch => "switch to the new keys",
             Self::RequireRewrite => "record that all Secrets must be encrypted again",
             Self::Rewrite => "encrypt all Secrets again, then stop using previous encryption keys",
@@ -250,9 +274,14 @@ pub(crate) fn prepare(view: &View) -> PhaseResult {
     let is_new =
         !observed.is_known && observed.recovery.is_none() && !ours().any(|facts| facts.is_begun);
     match rotation.next(desired) {
-        Some(_) if is_new => return rotate(view, Phase::Create, has_same_keys),
+        Some(_) if is_new && !rotation.borrows => {
+            return rotate(view, Phase::Create, has_same_keys);
+        }
         Some(Phase::Add) => return rotate(view, Phase::Add, has_same_keys),
         _ => {}
+    }
+    if desired.etcd.clone.is_some() && desired.etcd.clone != rotation.cloned {
+        return rotate(view, Phase::Borrow, has_same_keys);
     }
     // A cluster that was created again from a snapshot may have the same generation as before, and Secrets of older keys.
     let is_rewritten = rotation.rewrite == Rewrite::Done(desired.etcd.generation);

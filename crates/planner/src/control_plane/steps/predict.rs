@@ -179,8 +179,9 @@ fn rotate(facts: &mut Facts, phase: Phase, desired: &Desired) {
     }
     let has_same_signer = before.active.service_account_key == after.active.service_account_key;
     // With a single encryption key, these phases have no key to add or remove.
-    let has_same_keys =
-        matches!(phase, Phase::RequireRewrite | Phase::Rewrite) && after.newest.encryption_key == 1;
+    let has_same_keys = matches!(phase, Phase::RequireRewrite | Phase::Rewrite)
+        && after.newest.encryption_key == 1
+        && before.borrows == after.borrows;
     for (component, is_same) in
         [(Component::ApiServer, has_same_keys), (Component::ControllerManager, has_same_signer)]
     {

@@ -262,7 +262,7 @@ fn changed_keys(
     let mut reasons = Vec::new();
     match component {
         Component::ApiServer => {
-            if is_encryption_changed(desired, before, now) {
+            if is_encryption_changed(desired, before, now) || before.borrows != now.borrows {
                 reasons.push(ENCRYPTION_KEYS);
             }
             if has_new_signer || trusts_other_keys {

@@ -1,5 +1,6 @@
 //! The reasons why the planner refuses to continue.
 
+mod phrases;
 pub(super) mod subject;
 mod title;
 pub(super) mod warnings;
@@ -9,6 +10,7 @@ use std::net::IpAddr;
 use formats::defragmentation::{Shortage, with_headroom};
 use formats::size::Size;
 
+use self::phrases::{at_addresses, quota_remedy, space_remedy};
 use self::subject::Subject;
 use super::desired::{DirPath, MAX_MEMBERS, MAX_QUOTA, MIN_QUOTA, Name, Port};
 use super::observed::damage::Obstacle;
@@ -379,22 +381,7 @@ pub enum Refusal {
         "`deletion_protection` is enabled: set it to `false` and apply before destroying the cluster"
     )]
     Protected,
-}
-
-fn at_addresses(all: &[(Name, IpAddr)]) -> String {
-    let one = |(name, address): &(Name, IpAddr)| format!("{name} at {address}");
-    all.iter().map(one).collect::<Vec<_>>().join(", ")
-}
-
-/// Returns the advice for a database that is still full after compaction.
-fn space_remedy(quota: u64) -> &'static str {
-    if quota < MAX_QUOTA { "raise the quota or delete keys" } else { "delete keys" }
-}
-
-/// Returns the advice to avoid a defragmentation by raising the quota, if that quota is allowed.
-fn quota_remedy(quota: u64) -> String {
-    if MAX_QUOTA < quota {
-        return String::new();
-    }
-    format!(", or raise `quota_backend_bytes` to at least {quota}")
+    /// These control planes still use the cluster that is to be destroyed.
+    #[error("it has the data of the control plane {}: destroy that first. If it is gone for good, add its name to `lost_control_planes`, and apply before you destroy", List(.0))]
+    InUse(Vec<String>),
 }

@@ -116,6 +116,7 @@ impl Refusal {
             | Self::Inconsistent(_)
             | Self::HalfRestored(_)
             | Self::QuorumLost { .. }
+            | Self::InUse(_)
             | Self::WouldLoseQuorum { .. } => Subject::Cluster,
             Self::UnreachableAtDestroy(_) => Subject::LostHosts,
             Self::Protected => Subject::DeletionProtection,

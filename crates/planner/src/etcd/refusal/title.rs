@@ -70,6 +70,7 @@ impl Refusal {
             Self::Inconsistent(_) => "The etcd members have different data",
             Self::KeepsExiting { .. } => "An etcd member exits at every start",
             Self::UnreachableAtDestroy(_) => "Unreachable etcd hosts block the destroy",
+            Self::InUse(_) => "A control plane still uses the etcd cluster",
             Self::Protected => "The etcd cluster is protected from deletion",
         }
     }

@@ -28,7 +28,6 @@
 //! | `StartClients` | Starts the API servers that `StopClients` stopped. |
 //! | `Finish` | Records the generation in the journal, and removes the temporary files of the restore. |
 
-mod lineage;
 mod phases;
 mod refusal;
 mod steps;
@@ -37,7 +36,8 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::lineage::{are_related, descendant_id};
+use formats::backup::UnixSeconds;
+
 pub use self::phases::woken_quorum::must_stop_survivors;
 pub use self::phases::{next, refuse_origin, unfinished_generation};
 pub use self::refusal::{Refusal, Subject};
@@ -68,9 +68,20 @@ pub struct Wanted {
     pub discards: bool,
     /// True if the user confirms that unknown or unreachable API servers are stopped.
     pub clients_stopped: bool,
-    /// The Terraform id of the cluster whose snapshots are accepted, along with those of [related](are_related) clusters. None: the
-    /// cluster is being created, and accepts snapshots by its name.
+    /// The Terraform id of the cluster whose snapshots are accepted, along with those that it has inherited. None: the cluster is being
+    /// created or is a clone, and accepts snapshots by their cluster's name.
     pub resource: Option<String>,
+    /// The name of the cluster of which this one becomes a clone.
+    pub clone_of: Option<String>,
+    /// The names of the control planes whose data the user agrees to replace.
+    pub control_planes: BTreeSet<String>,
+}
+
+impl Wanted {
+    /// Returns the name of the cluster whose snapshots are restored into the cluster `own`.
+    pub fn original<'a>(&'a self, own: &'a str) -> &'a str {
+        self.clone_of.as_deref().unwrap_or(own)
+    }
 }
 
 /// The observed state of a cluster and of its restore.
@@ -158,6 +169,8 @@ pub struct Origin {
     pub cluster: String,
     /// The Terraform id of that cluster.
     pub resource: String,
+    /// The time at which the snapshot was taken.
+    pub taken: UnixSeconds,
     /// The etcd version that wrote the snapshot.
     pub version: Option<Version>,
 }
@@ -165,6 +178,8 @@ pub struct Origin {
 /// The control planes that use the cluster according to the hosts' records, grouped by the state of their API servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Clients {
+    /// The names of all of them, except for those that the user has given up.
+    pub all: BTreeSet<String>,
     /// Control planes whose API servers could not be checked.
     pub unknown: BTreeSet<String>,
     /// Control planes whose API servers are running.

@@ -39,9 +39,15 @@ pub enum Refusal {
         .0.join(", ")
     )]
     Clients(Vec<String>),
+    /// These control planes share the cluster, and the user has not named all of them.
+    #[error(
+        "the control planes {} share this etcd cluster, and a restore replaces the data of all of them. To accept that, set `restore.control_planes = {:?}`. If one of them is gone for good, add it to `lost_control_planes` instead",
+        .0.join(", "), .0
+    )]
+    Shared(Vec<String>),
     /// The snapshot belongs to an unrelated cluster.
     #[error(
-        "the snapshot {name} belongs to another cluster (name {cluster}, id {resource}): choose a snapshot of this cluster, or set `restore.cluster_resource` to {resource:?} to restore it here"
+        "the snapshot {name} belongs to another cluster (name {cluster}, id {resource}): choose a snapshot of this cluster. To make this cluster a copy of the other one, set `restore.clone_of` to {cluster:?}. If the other one is lost and this one takes its place, set `restore.cluster_resource` to {resource:?}"
     )]
     OtherCluster {
         /// The name of the snapshot.
@@ -130,6 +136,7 @@ impl Refusal {
             Self::UnreachableMembers(_) => "Former etcd members cannot be stopped for the restore",
             Self::Unreachable(_) => "Hosts to restore are unreachable",
             Self::Clients(_) => "API servers cannot be stopped for the restore",
+            Self::Shared(_) => "The restore would replace the data of several control planes",
             Self::OtherCluster { .. } => "The snapshot belongs to another etcd cluster",
             Self::OtherMinor { .. } | Self::NewerMinor { .. } | Self::OlderMinor { .. } => {
                 "The snapshot does not match the etcd version"
@@ -150,6 +157,7 @@ impl Refusal {
             Self::Unreachable(_) => Subject::Cluster(etcd::Subject::Members),
             Self::HasQuorum => Subject::Restore(Some("discard_current_data")),
             Self::Clients(_) => Subject::Restore(Some("clients_stopped")),
+            Self::Shared(_) => Subject::Restore(Some("control_planes")),
             Self::OtherCluster { .. } => Subject::Restore(None),
             Self::OtherMinor { .. } | Self::NewerMinor { .. } | Self::OlderMinor { .. } => {
                 Subject::Cluster(etcd::Subject::Version)

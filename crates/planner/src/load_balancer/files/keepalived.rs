@@ -216,7 +216,7 @@ global_defs {
 }
 
 vrrp_script alive {
-    script \"/usr/local/lib/ha/probe/ha-agent probe --socket /run/haproxy-api/alive.sock\"
+    script \"/usr/local/lib/ha/probe-api/ha-agent probe --socket /run/haproxy-api/alive.sock\"
     interval 1
     timeout 1
     fall 2

@@ -206,7 +206,7 @@ stream {
         let [(nginx, text), (checks, checker)] = units(spec());
         assert_eq!((nginx.as_str(), checks.as_str()), ("nginx-api", "backend-checks-api"));
         let arguments = r#""--config" "/etc/balancer-api/nginx.conf" "--run" "/run/haproxy-api""#;
-        let start = r#"ExecStart="/usr/local/lib/ha/probe/ha-agent""#;
+        let start = r#"ExecStart="/usr/local/lib/ha/probe-api/ha-agent""#;
         for line in [
             format!(r#"{start} "nginx" {arguments}"#),
             "RuntimeDirectory=haproxy-api".to_owned(),
@@ -223,6 +223,6 @@ stream {
             checker.contains("ReadWritePaths=\"/run\"\n") && !checker.contains("RuntimeDirectory")
         );
         let [(_, text), _] = units(local());
-        assert!(text.contains(r#"ExecStart="/tmp/r/usr/local/lib/ha/probe/ha-agent" "nginx""#));
+        assert!(text.contains(r#"ExecStart="/tmp/r/usr/local/lib/ha/probe-api/ha-agent" "nginx""#));
     }
 }

@@ -139,7 +139,11 @@ impl Files {
 
     /// Returns the path of the permanently installed agent binary, which services run.
     pub fn probe(&self) -> String {
-        format!("{}{}", self.root, AgentService::MONITOR.program(&self.binaries))
+        format!(
+            "{}{}",
+            self.root,
+            AgentService::MONITOR.program(&self.binaries, Some(self.name.as_str()))
+        )
     }
 
     /// Returns the proxy's runtime directory. Both engines use the same one, so that keepalived's liveness check stays valid when the

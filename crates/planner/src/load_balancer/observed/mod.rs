@@ -35,6 +35,17 @@ pub struct Observed {
     /// The reason, from keepalived's log, why each affected node cannot hold the virtual IP. Collected only after no node has held the
     /// address for a while.
     pub faults: BTreeMap<Name, String>,
+    /// The desired nodes on which this load balancer would begin to conflict with another one.
+    pub rivals: BTreeMap<Name, Rival>,
+}
+
+/// Another load balancer on a node's host, which has the same virtual IP or router ID.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rival {
+    /// The name of that load balancer.
+    pub name: String,
+    /// True if it has the virtual IP, and false if it has only the router ID.
+    pub has_address: bool,
 }
 
 /// Foreign machines that use the virtual IP or its router id.

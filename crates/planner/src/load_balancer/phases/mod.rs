@@ -55,6 +55,14 @@ fn refuse(observed: &Observed) -> PhaseResult {
             }));
         }
     }
+    if let Some((key, rival)) = observed.rivals.first_key_value() {
+        let (name, other) = (key.clone(), rival.name.clone());
+        return Some(Next::Refuse(if rival.has_address {
+            Refusal::NeighbourHasAddress { name, other }
+        } else {
+            Refusal::NeighbourHasRouterId { name, other }
+        }));
+    }
     // Before the first successful apply, an unreachable host may not exist at all.
     if !observed.is_known {
         let unobserved = keys_where(observed.nodes.iter(), |node| node.seen().is_none());

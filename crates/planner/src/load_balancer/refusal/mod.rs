@@ -1,54 +1,18 @@
-//! The reasons why the planner refuses to continue, and the attribute that each concerns.
+//! The reasons why the planner refuses to continue.
 
+mod subject;
 mod title;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+pub use self::subject::Subject;
 use super::desired::engine::Engine;
 use super::desired::value_types::Network;
 use super::desired::{FIRST_PRIORITY, MAX_CONNECTIONS};
 use super::files::nginx::MAX_BACKENDS;
 use super::observed::versions::Version;
 use crate::name::{ClusterName, List, Name};
-
-/// The attribute of the resource that a refusal concerns.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Subject {
-    /// `nodes`.
-    Nodes,
-    /// One element of `nodes`.
-    Node(Name),
-    /// The `address` of one node.
-    Address(Name),
-    /// The `priority` of one node.
-    Priority(Name),
-    /// `port`.
-    Port,
-    /// `bind_address`.
-    BindAddress,
-    /// `metrics_port`.
-    MetricsPort,
-    /// `backends`.
-    Backends,
-    /// One element of `backends`.
-    Backend(Name),
-    /// `max_connections`.
-    MaxConnections,
-    /// `virtual_ip`.
-    VirtualIp,
-    /// `virtual_ip.address`.
-    VirtualAddress,
-    /// The address of one element of `additional_virtual_ips`.
-    AdditionalAddress(Name),
-    /// `virtual_ip.router_id`.
-    RouterId,
-    /// `install`.
-    Install,
-    /// `lost_hosts`.
-    LostHosts,
-}
 
 /// A reason why the planner refuses to continue. Each message ends with the remedy, if there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -258,6 +222,16 @@ pub enum Refusal {
         "the same VRRP router ID is already advertised by {}: change `virtual_ip.router_id`", List(&.0.iter().collect::<Vec<_>>())
     )]
     RouterIdTaken(BTreeSet<IpAddr>),
+    /// Another load balancer on a node's host has the virtual IP.
+    #[error(
+        "the load balancer {other:?} on {name} has the same virtual IP: change `virtual_ip.address`"
+    )]
+    NeighbourHasAddress { name: Name, other: String },
+    /// Another load balancer on a node's host has the router ID.
+    #[error(
+        "the load balancer {other:?} on {name} has the same VRRP router ID: change `virtual_ip.router_id`"
+    )]
+    NeighbourHasRouterId { name: Name, other: String },
     /// A node has no suitable interface for the virtual IP.
     #[error(
         "no interface on {0} has the node's address and is in the virtual IP's network, or the configured interface does not exist: change `virtual_ip.address`, or set `interface`"
@@ -317,75 +291,4 @@ pub enum Refusal {
 fn reasons(faults: &BTreeMap<Name, String>) -> String {
     let reasons: Vec<_> = faults.iter().map(|(name, it)| format!("{it:?} on {name}")).collect();
     reasons.join(" and ")
-}
-
-impl Refusal {
-    /// Returns the attribute that the refusal concerns.
-    pub fn subject(&self) -> Subject {
-        match self {
-            Self::TooFewNodes { .. } | Self::TooManyNodes(_) => Subject::Nodes,
-            Self::Address { name, .. }
-            | Self::SameAddress { name, .. }
-            | Self::OtherFamily { name, .. } => Subject::Address(name.clone()),
-            Self::Priority(name) | Self::SamePriority { name, .. } => {
-                Subject::Priority(name.clone())
-            }
-            Self::Port => Subject::Port,
-            Self::MetricsPort | Self::NoMetrics => Subject::MetricsPort,
-            Self::BindAddress => Subject::BindAddress,
-            Self::Connections(_) | Self::OpenFileLimitTooLow { .. } => Subject::MaxConnections,
-            Self::RouterIdTaken(_) => Subject::RouterId,
-            Self::NoBackends | Self::TooManyBackends(_) => Subject::Backends,
-            Self::Backend { name, .. }
-            | Self::SameBackend { name, .. }
-            | Self::BackendIsLoadBalancer { name, .. } => Subject::Backend(name.clone()),
-            Self::AdditionalIp { name, .. } => Subject::AdditionalAddress(name.clone()),
-            Self::VirtualIp(_)
-            | Self::VirtualIpOfNode(_)
-            | Self::AddressTaken(_)
-            | Self::AddressShared(_) => Subject::VirtualAddress,
-            Self::LocalWithVirtualIp(_) | Self::NoNetwork(_) | Self::NoHolder { .. } => {
-                Subject::VirtualIp
-            }
-            Self::SameMachine { name, .. }
-            | Self::Foreign { name, .. }
-            | Self::Newer { name, .. }
-            | Self::ForeignFile { name, .. }
-            | Self::OldProxy { name, .. }
-            | Self::DidNotComeUp { name, .. }
-            | Self::WouldStopLast(name) => Subject::Node(name.clone()),
-            Self::StateUnknown(names) | Self::Unreachable(names) => match names.as_slice() {
-                [name] => Subject::Node(name.clone()),
-                _ => Subject::Nodes,
-            },
-            Self::UnreachableLeaving(_) => Subject::LostHosts,
-            Self::NoPrograms { .. } => Subject::Install,
-        }
-    }
-}
-
-impl fmt::Display for Subject {
-    /// Formats the attribute path as it is written in the configuration.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Nodes => f.write_str("nodes"),
-            Self::Node(name) => write!(f, "nodes[\"{name}\"]"),
-            Self::Address(name) => write!(f, "nodes[\"{name}\"].address"),
-            Self::Priority(name) => write!(f, "nodes[\"{name}\"].priority"),
-            Self::Port => f.write_str("port"),
-            Self::BindAddress => f.write_str("bind_address"),
-            Self::MetricsPort => f.write_str("metrics_port"),
-            Self::Backends => f.write_str("backends"),
-            Self::Backend(name) => write!(f, "backends[\"{name}\"]"),
-            Self::MaxConnections => f.write_str("max_connections"),
-            Self::VirtualIp => f.write_str("virtual_ip"),
-            Self::VirtualAddress => f.write_str("virtual_ip.address"),
-            Self::AdditionalAddress(name) => {
-                write!(f, "additional_virtual_ips[\"{name}\"].address")
-            }
-            Self::RouterId => f.write_str("virtual_ip.router_id"),
-            Self::Install => f.write_str("install"),
-            Self::LostHosts => f.write_str("lost_hosts"),
-        }
-    }
 }

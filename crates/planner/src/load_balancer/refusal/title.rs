@@ -35,9 +35,13 @@ impl Refusal {
             Self::Newer { .. } => "A host was set up by a newer provider version",
             Self::ForeignFile { .. } => "An existing file would be overwritten",
             Self::OpenFileLimitTooLow { .. } => "A host's open-file limit is too low",
-            Self::AddressTaken(_) => "The virtual IP is already in use",
+            Self::AddressTaken(_) | Self::NeighbourHasAddress { .. } => {
+                "The virtual IP is already in use"
+            }
             Self::AddressShared(_) => "Another machine also holds the virtual IP",
-            Self::RouterIdTaken(_) => "The VRRP router ID is already in use",
+            Self::RouterIdTaken(_) | Self::NeighbourHasRouterId { .. } => {
+                "The VRRP router ID is already in use"
+            }
             Self::NoNetwork(_) => "No network interface found for the virtual IP",
             Self::NoHolder { .. } => "keepalived reports a fault on every node",
             Self::NoPrograms { .. } => "Load balancer software is not installed",

@@ -18,7 +18,7 @@ pub fn address(port: u16) -> SocketAddr {
 
 /// Returns the path of the proxy's copy of the agent.
 pub fn program(host: &HostSettings) -> String {
-    AgentService::API_PROXY.program(&host.binaries)
+    AgentService::API_PROXY.program(&host.binaries, None)
 }
 
 /// Returns the service of the proxy.

@@ -49,6 +49,8 @@ pub struct Planned {
     pub replace: Vec<Path>,
     /// The steps that an apply would perform, one line each.
     pub steps: Vec<String>,
+    /// The result of [`Resource::title`](crate::api::Resource::title).
+    pub title: Option<String>,
     /// Errors and warnings for the user.
     pub diags: Diagnostics,
 }

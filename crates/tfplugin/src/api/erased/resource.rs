@@ -128,7 +128,8 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
             private: private_bytes(&change.private, &unchanged, &mut diags),
             identity: Datum::Null,
         };
-        Planned { saved, replace: change.replace, steps: change.steps, diags }
+        let title = R::title(&change.planned);
+        Planned { saved, replace: change.replace, steps: change.steps, title, diags }
     }
 
     async fn create(

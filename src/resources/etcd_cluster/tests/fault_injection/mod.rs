@@ -11,6 +11,8 @@ mod forecasts;
 mod hand_edits;
 mod health;
 mod instances;
+mod lineage;
+mod neighbours;
 mod pace;
 mod purges;
 mod restores;

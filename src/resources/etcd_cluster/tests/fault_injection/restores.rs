@@ -11,7 +11,7 @@ use crate::tests::fake_engine::scenarios;
 const UNIT: &str = "etcd-prod.service";
 const SERVER: &str = "kube-apiserver-k.service";
 
-fn restore(more: Json) -> Json {
+pub(super) fn restore(more: Json) -> Json {
     let mut usual = json!({"generation": 1, "directory": "/srv/etcd"});
     if let (Some(usual), Json::Object(more)) = (usual.as_object_mut(), more) {
         usual.extend(more);
@@ -20,7 +20,7 @@ fn restore(more: Json) -> Json {
 }
 
 /// Puts two snapshots of the cluster on the second host. Their manifests have the id from the cluster's record.
-fn keep_snapshots(machines: &Machines) {
+pub(super) fn keep_snapshots(machines: &Machines) {
     keep_snapshots_in(machines, &[1], "/srv/etcd");
 }
 
@@ -187,7 +187,7 @@ async fn names_remedy_for_new_addresses() {
 }
 
 /// Edits a manifest on the second host so that it belongs to another cluster.
-fn another(machines: &Machines, path: &str) {
+pub(super) fn another(machines: &Machines, path: &str) {
     let host = machines.host(HOSTS[1]);
     let mut manifest: Json = serde_json::from_slice(&host.file(path).unwrap()).unwrap();
     manifest["cluster_resource"] = "another".into();
@@ -337,56 +337,4 @@ async fn repeats_no_restore_after_lost_state() {
     let again = restore(json!({"generation": 2, "discard_current_data": true}));
     old.apply(&machines, Some(&spec("a1 b2 c3", again))).await.unwrap();
     assert_ne!(machines.clusters(), restored);
-}
-
-/// The id of a cluster whose hosts and state are lost.
-const ANCESTOR: &str = "11111111-1111-4111-8111-111111111111";
-
-fn keep_snapshots_of_ancestor(machines: &Machines) {
-    keep_snapshots(machines);
-    for path in ["/srv/etcd/prod.n.1.json", "/srv/etcd/prod.n.2.json"] {
-        another(machines, path);
-        let host = machines.host(HOSTS[1]);
-        let text = String::from_utf8(host.file(path).unwrap()).unwrap();
-        host.edit(path, text.replace("another", ANCESTOR).as_bytes());
-    }
-}
-
-fn restore_again(more: &Json) -> Json {
-    let again = json!({"generation": 2, "discard_current_data": true});
-    spec("b2", restore(crate::tests::plans::edited(again, more)))
-}
-
-/// The creation is also killed before the host has recorded the id of the cluster.
-#[tokio::test(start_paused = true)]
-async fn restores_snapshots_of_cluster_it_was_created_from() {
-    let (machines, mut terraform) = (Machines::new(&HOSTS), super::new_engine());
-    keep_snapshots_of_ancestor(&machines);
-    machines.keep_checkpoints();
-    let first = spec("b2", restore(json!({})));
-    terraform.apply(&machines, Some(&first)).await.unwrap();
-    let checkpoints = machines.checkpoints();
-    let noted = checkpoints.iter().position(|it| it.next.contains(".notes")).unwrap();
-    let (killed, mut resumed) = (checkpoints[noted + 1].resume(), super::new_engine());
-    resumed.apply(&killed, Some(&first)).await.unwrap();
-    resumed.apply(&killed, Some(&restore_again(&json!({})))).await.unwrap();
-
-    let mut imported = terraform.restarted();
-    imported.import(&machines, "prod@192.0.2.2").await.unwrap();
-    let earlier = restore_again(&json!({"snapshot": "prod.n.1"}));
-    imported.apply(&machines, Some(&earlier)).await.unwrap();
-    assert!(imported.has_empty_plan(&machines, Some(&earlier)).await);
-}
-
-#[tokio::test(start_paused = true)]
-async fn restores_snapshot_of_unrelated_cluster_on_request() {
-    let (machines, mut terraform) = (Machines::new(&HOSTS), super::new_engine());
-    terraform.apply(&machines, Some(&spec("b2", json!({})))).await.unwrap();
-    keep_snapshots_of_ancestor(&machines);
-    let named = restore_again(&json!({"snapshot": "prod.n.1"}));
-    let why = terraform.apply(&machines, Some(&named)).await.unwrap_err();
-    assert!(why.contains(&format!("set `restore.cluster_resource` to {ANCESTOR:?}")), "{why}");
-    let allowed = restore_again(&json!({"snapshot": "prod.n.1", "cluster_resource": ANCESTOR}));
-    terraform.apply(&machines, Some(&allowed)).await.unwrap();
-    assert!(terraform.has_empty_plan(&machines, Some(&allowed)).await);
 }

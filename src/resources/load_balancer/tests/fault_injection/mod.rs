@@ -31,7 +31,7 @@ use crate::tests::fake_engine::{
 const CHANGES: usize = 3;
 
 /// The path of the agent that keepalived runs to check that the local proxy is alive.
-const PROBE: &str = "/usr/local/lib/ha/probe/ha-agent";
+const PROBE: &str = "/usr/local/lib/ha/probe-api/ha-agent";
 
 /// The addresses of the hosts.
 const HOSTS: [&str; 3] = ["192.0.2.11", "192.0.2.12", "192.0.2.13"];
@@ -302,7 +302,7 @@ async fn places_probe_in_chosen_directory() {
     let (machines, last) = (Machines::new(&HOSTS), plain("1 2", "1 2"));
     engine.apply(&machines, Some(&last)).await.unwrap();
     let host = machines.host(HOSTS[0]);
-    let probe = "/opt/ha/bin/probe/ha-agent";
+    let probe = "/opt/ha/bin/probe-api/ha-agent";
     assert!(host.file(probe).is_some(), "{}", history(&machines));
     for file in ["/etc/balancer-api/keepalived.conf", "/etc/systemd/system/keepalived-api.service"]
     {

@@ -25,6 +25,7 @@ pub(crate) fn spec(names: &str, version: &str) -> Spec {
         emulated: None,
         endpoint: "api.example.test:6443".parse().unwrap(),
         etcd: Etcd {
+            clone: None,
             election_timeout: None,
             endpoints: ["https://198.51.100.1:2379", "https://192.0.2.2:2379"]
                 .map(|it| it.parse().unwrap())

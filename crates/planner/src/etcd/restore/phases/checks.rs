@@ -1,12 +1,14 @@
 //! The checks of the hosts, the cluster and the snapshot that precede a restore.
 
+use formats::backup::lineage::inherits;
+
 use super::MemberView;
 use crate::etcd::observed::view::others;
 use crate::etcd::observed::{Former, Host};
 use crate::etcd::phases::bootstrap::too_small;
 use crate::etcd::phases::refuse_hosts;
 use crate::etcd::restore::{
-    Foreign, Found, Observed, Origin, Refusal, Wanted, are_related, must_stop_survivors,
+    Foreign, Found, Observed, Origin, Refusal, Wanted, must_stop_survivors,
 };
 use crate::etcd::{self, ClusterName, Desired, Version};
 
@@ -19,6 +21,10 @@ pub(super) fn refuse(
 ) -> Option<Refusal> {
     if let Some(refusal) = refuse_new_cluster(desired, observed, hosts) {
         return Some(Refusal::Cluster(refusal));
+    }
+    let users = &observed.clients.all;
+    if 1 < users.len() && !users.is_subset(&wanted.control_planes) {
+        return Some(Refusal::Shared(users.iter().cloned().collect()));
     }
     // A quorum that exists after the data was copied may have accepted writes, no matter who started its members.
     let is_copied = observed.found.is_some();
@@ -104,9 +110,11 @@ pub fn refuse_origin(
     wanted: &Wanted,
     origin: &Origin,
 ) -> Option<Refusal> {
+    let has_name = origin.cluster == wanted.original(cluster.as_str());
     let is_same_cluster = match &wanted.resource {
-        Some(resource) => are_related(resource, &origin.resource),
-        None => origin.cluster == cluster.as_str(),
+        Some(resource) if *resource == origin.resource => true,
+        Some(resource) => has_name && inherits(resource, &origin.resource, origin.taken),
+        None => has_name,
     };
     let name = origin.name.clone();
     if !is_same_cluster {

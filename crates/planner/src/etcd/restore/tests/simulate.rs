@@ -86,6 +86,8 @@ impl World {
             is_from_survivor: false,
             discards: true,
             clients_stopped: false,
+            clone_of: None,
+            control_planes: [].into(),
             resource: None,
         };
         Self { desired, wanted, machines, found: None, made: 100, verified: 0 }

@@ -16,6 +16,8 @@ pub(crate) fn wanted() -> Wanted {
         is_from_survivor: false,
         discards: true,
         clients_stopped: false,
+        clone_of: None,
+        control_planes: [].into(),
         resource: Some("7".to_owned()),
     }
 }
@@ -122,7 +124,7 @@ fn refuses_before_any_change() {
         move |_: &mut Wanted, it: &mut Observed| {
             let (name, cluster) = ("s".to_owned(), "prod".to_owned());
             let (resource, origin_version) = (resource.clone(), version);
-            let origin = Origin { name, cluster, resource, version: origin_version };
+            let origin = Origin { name, cluster, resource, taken: 0, version: origin_version };
             let digest = String::new();
             it.found =
                 Some(Found { digest, size: 1, revision: 1, origin: Some(origin), foreign: None });

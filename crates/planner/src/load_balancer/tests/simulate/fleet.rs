@@ -254,6 +254,7 @@ impl Fleet {
             failed: self.failed.clone(),
             in_grace_period: false,
             is_listening: false,
+            rivals: [].into(),
             before: self.heard[0].clone(),
             after: self.heard[1].clone(),
             faults: BTreeMap::new(),

@@ -118,6 +118,7 @@ pub(crate) fn observed(desired: &Desired, text: &str) -> Observed {
         before: Some(NetworkConflicts::default()),
         after: Some(NetworkConflicts::default()),
         faults: BTreeMap::new(),
+        rivals: BTreeMap::new(),
     };
     for description in text.split("; ") {
         let (name, states) = description.split_once(' ').unwrap();
