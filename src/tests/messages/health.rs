@@ -125,7 +125,10 @@ fn problems() -> Vec<Problem> {
     ];
     let mut problems: Vec<_> = faults
         .into_iter()
-        .map(|(it, fault)| Problem::new("c", &format!("{it}-prod.service"), fault))
+        .map(|(program, fault)| match program {
+            "kubelet" | "containerd" => Problem::new("c", &format!("{program}.service"), fault),
+            _ => Problem::new("c", &format!("{program}-prod.service"), fault),
+        })
         .collect();
     problems[1].log = Some(s("walpb: crc mismatch"));
     problems

@@ -202,7 +202,7 @@ async fn warns_of_missing_key_in_plan() {
     keep(&machines, "/srv", &Manifest { encryption_keys, ..manifest(100) }, b"data");
     let config = restore(&json!({"directory": "/srv", "snapshot": manifest(100).name}));
     let warnings = terraform.plan_warnings(&machines, &config).await;
-    assert!(warnings.contains("with the key old, but its nodes only have new"), "{warnings}");
+    assert!(warnings.contains("with the key old, but the nodes only have new"), "{warnings}");
 }
 
 /// An older snapshot that needs no identity must not be restored instead.
