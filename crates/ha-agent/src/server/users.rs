@@ -15,6 +15,7 @@ use crate::host::files::accounts::{Account, Database, account};
 use crate::host::files::name;
 use crate::host::files::owner::Owner;
 use crate::host::files::path_handle::{HostPath, Root};
+use crate::host::state::lock;
 use crate::host::system::program::{self, Call};
 use crate::server::change::{Host, JournaledChange};
 
@@ -28,8 +29,14 @@ pub(crate) async fn serve(
 ) -> Result<EnsureUserReply, AgentError> {
     let claim = request.claim.take();
     let journaled = JournaledChange::new(format!("ensure the user {:?}", request.name), &request);
-    let root = Arc::clone(&host.root);
-    host.change(claim, journaled, async move { ensure(&root, &request).await }).await
+    let shared = Arc::clone(host);
+    let change = async move {
+        // Two clusters may need the same account at once. `groupadd` checks the name before it locks the files, so the second one
+        // would give the group another number.
+        let _accounts = shared.blocking(|it| lock::wait_for(&it.root, "accounts")).await?;
+        ensure(&shared.root, &request).await
+    };
+    host.change(claim, journaled, change).await
 }
 
 /// Creates the user and its group if they are missing, and leaves existing accounts unchanged. On a local host, every user maps to the

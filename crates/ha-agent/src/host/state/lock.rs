@@ -168,6 +168,13 @@ pub(crate) fn hold_for_service(
     Ok(Some(file))
 }
 
+/// Waits until no other agent holds a lock of the whole host, and holds it until the file is closed. Blocks.
+pub(crate) fn wait_for(root: &Root, lock: &str) -> Result<File, AgentError> {
+    let file = open(root, lock)?;
+    file.lock().map_err(AgentError::failed(format!("lock {lock}")))?;
+    Ok(file)
+}
+
 fn open(root: &Root, lock: &str) -> Result<File, AgentError> {
     let handle = directory::handle(root, DIRECTORY, &format!("{lock}.lock"))?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
