@@ -3,6 +3,7 @@
 use host::messages::FactsRequest;
 use host::{HostError, Locked};
 use planner::artifacts::{Project, unused};
+use planner::unit_name::Program;
 
 use super::{control_plane, etcd, node_pool};
 use crate::engine::record::Record;
@@ -31,9 +32,10 @@ pub async fn remove_unused(fleet: &mut Fleet, kind: &str) {
     }
 }
 
-/// Deletes the releases that are older than what any resource on the host has recorded or runs.
+/// Deletes the old releases of a project on one host. A release is in use if a record there names it, or if a service runs it.
 async fn remove_on(host: &Locked, project: Project) -> Result<(), HostError> {
-    let (mut recorded, mut units) = (Vec::new(), Vec::new());
+    let mut recorded = Vec::new();
+    let mut units = Vec::new();
     for stored in host.records(&[]).await? {
         // The names of journals have a dot.
         let Some((kind, name)) = stored.name.split_once('-').filter(|(_, it)| !it.contains('.'))
@@ -45,9 +47,8 @@ async fn remove_on(host: &Locked, project: Project) -> Result<(), HostError> {
         }
         // An unreadable record may need any release.
         let Ok(record) = Record::parse(stored.format, &stored.content) else { return Ok(()) };
-        recorded.push(
-            record.applied.get("version").and_then(|it| it.as_str()).unwrap_or_default().to_owned(),
-        );
+        let version = record.applied.get("version").and_then(|it| it.as_str());
+        recorded.push(version.unwrap_or_default().to_owned());
         units.extend(units_of(kind, name));
     }
     let projects = vec![project.name().to_owned()];
@@ -65,8 +66,8 @@ async fn remove_on(host: &Locked, project: Project) -> Result<(), HostError> {
 /// Lists the units of a resource that run binaries of a release.
 fn units_of(kind: &str, name: &str) -> Vec<String> {
     match (kind, name.parse()) {
-        (etcd::KIND, Ok(name)) => etcd::units(&name)[..1].to_vec(),
-        (control_plane::KIND, Ok(name)) => control_plane::units(&name)[..3].to_vec(),
+        (etcd::KIND, Ok(name)) => vec![Program::Etcd.of(&name).to_string()],
+        (control_plane::KIND, Ok(name)) => control_plane::component_units(&name).to_vec(),
         _ => vec![node_pool::KUBELET.to_owned()],
     }
 }

@@ -68,7 +68,7 @@ impl UnitName {
         })
     }
 
-    /// Returns the kind of layer that the unit belongs to.
+    /// Returns whether the unit is part of etcd, of a control plane or of a load balancer.
     pub fn role(&self) -> Role {
         use Program::{
             ApiServer, ControllerManager, Etcd, EtcdProxy, Haproxy, Keepalived, Nginx, Scheduler,

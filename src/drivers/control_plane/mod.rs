@@ -39,6 +39,7 @@ pub use self::access::session::Session;
 pub use self::access::tunnel::Tunnel;
 pub use self::access::{ADMINISTRATORS, Access, issue};
 pub use self::checks::endpoint::{Probed, probe_endpoint, resolve};
+pub(super) use self::checks::health::component_units;
 pub(super) use self::checks::health::{check, units};
 pub use self::checks::issuers::{IssuerMismatch, issuer_mismatches};
 pub use self::checks::moving_endpoint::{choose_endpoint, probe_own_endpoint};

@@ -30,7 +30,7 @@ impl Api {
         Ok(entry.unwrap_or_default())
     }
 
-    /// Lists the keys that begin with `beginning`.
+    /// Lists the etcd keys with the prefix `beginning`, without reading the bundles that they hold.
     ///
     /// # Errors
     /// The call fails or times out, or the cluster has no quorum.

@@ -5,7 +5,7 @@ const BELOW: &str = "\0terraform-provider-ha/recovery-bundle";
 
 /// Returns the key of the control plane `name`, whose objects are below `prefix`, such as `/registry`.
 pub fn etcd_key(prefix: &str, name: &str) -> String {
-    format!("{BELOW}{prefix}/{name}")
+    etcd_keys_below(prefix) + name
 }
 
 /// Returns the beginning of the keys of all control planes whose objects are below `prefix`.
@@ -15,8 +15,8 @@ pub fn etcd_keys_below(prefix: &str) -> String {
 
 /// Returns true if `key` is the key of any control plane whose objects are below `prefix`.
 pub fn is_etcd_key(key: &[u8], prefix: &str) -> bool {
-    let rest = key.strip_prefix(BELOW.as_bytes()).and_then(|it| it.strip_prefix(prefix.as_bytes()));
-    rest.and_then(|it| it.strip_prefix(b"/")).is_some_and(|name| !name.contains(&b'/'))
+    let name = key.strip_prefix(etcd_keys_below(prefix).as_bytes());
+    name.is_some_and(|name| !name.contains(&b'/'))
 }
 
 #[cfg(test)]

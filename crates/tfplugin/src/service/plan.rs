@@ -49,8 +49,8 @@ impl<P: Provider> Shared<P> {
         // Since 1.16, Terraform sends the first plan's private data with the second plan, which runs during apply. If both plans produce
         // the same data, the first has already listed the steps.
         if request.planned_private.is_empty() || request.planned_private != change.saved.private {
-            let name = name_of(schema, &change.saved.state).map(|it| format!("{it:?}"));
-            let steps = announce(&request.type_name, change.title.take().or(name), &change.steps);
+            let title = change.title.take().or_else(|| default_title(schema, &change.saved.state));
+            let steps = announce(&request.type_name, title, &change.steps);
             change.diags.extend(steps);
         }
         let mut violations =
@@ -122,6 +122,11 @@ impl<P: Provider> Shared<P> {
     }
 }
 
+/// Returns the quoted name or ID of an object whose resource has no title of its own.
+fn default_title(schema: &Schema, planned: &Datum) -> Option<String> {
+    name_of(schema, planned).map(|name| format!("{name:?}"))
+}
+
 /// Builds the single warning that lists the planned steps. Its summary names the resource, because Terraform merges warnings with equal
 /// summaries.
 fn announce(type_name: &str, title: Option<String>, steps: &[String]) -> Option<Diagnostic> {
@@ -175,6 +180,9 @@ mod tests {
     fn hides_sensitive_name() {
         let schema = Account::schema(0);
         let planned = datum(&serde_json::json!({"name": "hunter2", "id": "7"}), schema.ty());
-        assert_eq!(name_of(&schema, &planned), Some("7"));
+        let warning =
+            announce("ha_account", default_title(&schema, &planned), &["restart it".to_owned()]);
+        let summary = warning.as_ref().map(Diagnostic::summary);
+        assert_eq!(summary, Some("Planned steps for ha_account \"7\""));
     }
 }

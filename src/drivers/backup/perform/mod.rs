@@ -162,7 +162,8 @@ impl Backups<'_> {
             let gone = async |_, host: Locked| host.forget_backups(message(store), of).await;
             most_severe(self.fleet.some(&one, gone).await)?;
         }
-        let (observations, layouts) = (&self.observations, &self.layouts);
+        let observations = &self.observations;
+        let layouts = &self.layouts;
         let done = self.fleet.some(keys, async |key, host| {
             remove_program(&host, &layouts[&key].program(run_config)).await?;
             remove_snapshots(&host, run_config, purges).await?;

@@ -31,11 +31,15 @@ const LEADER_LIMIT: Duration = Duration::from_secs(22);
 /// The time limit for the lists of webhooks and aggregated APIs, which lead only to advice.
 const EXTENSIONS_LIMIT: Duration = Duration::from_secs(3);
 
+/// Returns the units of the API server, the controller manager and the scheduler.
+pub(crate) fn component_units(name: &ClusterName) -> [String; 3] {
+    let programs = [Program::ApiServer, Program::ControllerManager, Program::Scheduler];
+    programs.map(|program| program.of(name).to_string())
+}
+
 /// Returns the units of the API server, the controller manager, the scheduler, the renewal of certificates and the etcd proxy.
 pub(crate) fn units(name: &ClusterName) -> [String; 5] {
-    let [server, manager, scheduler] =
-        [Program::ApiServer, Program::ControllerManager, Program::Scheduler]
-            .map(|it| it.of(name).to_string());
+    let [server, manager, scheduler] = component_units(name);
     [server, manager, scheduler, renewal::unit(&format!("kubernetes-{name}")), proxy_unit(name)]
 }
 

@@ -2,7 +2,8 @@
 //!
 //! A new control plane refuses objects that it did not write, because it lacks the keys of their owner. A snapshot of a cluster that
 //! was built by other means has no owner here, and if its Secrets are unencrypted, it needs no key. The restore of such a snapshot leaves
-//! an offer on the etcd hosts, and so does the restore that makes a clone. The first control plane that registers with etcd takes the offer, and no other can use it afterwards.
+//! an offer on the etcd hosts, and so does the restore that makes a clone. The first control plane that registers with etcd takes the
+//! offer, and no other can use it afterwards.
 
 use host::{File, Host, HostError, Locked};
 use planner::etcd::{ClusterName, state_directory};

@@ -28,7 +28,7 @@ impl EtcdCluster<'_> {
         names
     }
 
-    /// Returns true if a node has the record of the control plane, or if no node answers.
+    /// Asks the nodes of a control plane whether it still exists. Returns false only if some answer, and none of those has its record.
     async fn may_exist(&self, id: &str, consumer: Option<&Consumer>) -> bool {
         let Some(consumer) = consumer else { return true };
         let Some(fleet) = (self.connector.0)(consumer) else { return true };

@@ -11,7 +11,7 @@ use super::Restore;
 use crate::drivers::control_plane::{
     api_server_unit, follow_older_data, is_at_rest, start_after_restore,
 };
-use crate::drivers::etcd::observe::consumers::{Consumer, Consumers, Recorded, control_planes};
+use crate::drivers::etcd::observe::consumers::{Consumer, Consumers, Recorded};
 use crate::drivers::marks;
 use crate::engine::{Fleet, FleetKey, chain, most_severe};
 
@@ -41,10 +41,8 @@ impl Restore<'_, '_> {
         let Recorded { ids, details: Consumers(known) } =
             Recorded::on(self.cluster.observations.values());
         let lost = &self.cluster.run_config.lost_control_planes;
-        let mut found = Clients {
-            all: &control_planes(&self.cluster.observations) - lost,
-            ..Clients::default()
-        };
+        let names: BTreeSet<String> = known.values().map(|it| it.name.clone()).collect();
+        let mut found = Clients { all: &names - lost, ..Clients::default() };
         for id in ids {
             if !self.clients.contains_key(&id)
                 && let Some(consumer) = known.get(&id)

@@ -11,7 +11,8 @@ use crate::drivers::records::{LoadBalancerRecord, RecordType as _, resource_reco
 /// A conflict that the host has already is not returned, so that it blocks no repair.
 pub(crate) fn rival(stored: &[messages::Record], run_config: &RunConfig) -> Option<Rival> {
     let wanted = run_config.desired.virtual_ip.as_ref()?;
-    let (address, router_id) = (wanted.address.address(), wanted.router_id.get());
+    let address = wanted.address.address();
+    let router_id = wanted.router_id.get();
     let mut rival = None;
     for record in resource_records(stored) {
         let Some(balancer) = LoadBalancerRecord::of(&record) else { continue };

@@ -227,7 +227,7 @@ pub enum Refusal {
         "the load balancer {other:?} on {name} has the same virtual IP: change `virtual_ip.address`"
     )]
     NeighbourHasAddress { name: Name, other: String },
-    /// Another load balancer on a node's host has the router ID.
+    /// Another load balancer on the same host uses the same VRRP router ID, which would break the failover of both.
     #[error(
         "the load balancer {other:?} on {name} has the same VRRP router ID: change `virtual_ip.router_id`"
     )]
