@@ -1,12 +1,12 @@
 //! A clone that has the name of its original, and is created from a snapshot while the original runs.
 
-use std::fs;
-
 use harness::engine::Engine;
 use harness::local_control_plane::ControlPlaneEnv;
 use harness::versions::{ETCD, KUBERNETES};
 
-use super::recovery::{IDENTITY, RECIPIENT, WORD, key, opened, user_of_token, with_identity};
+use super::recovery::{
+    IDENTITY, RECIPIENT, WORD, key, opened, rebuild, user_of_token, with_identity,
+};
 
 /// Configures the original on the node `a`, and then the clone on `b` and `c`, with these further arguments of its control plane.
 fn configure(on: &ControlPlaneEnv, clone: Option<&str>) {
@@ -90,7 +90,8 @@ mod soak {
         // The clone recovers from its own bundle, which has replaced that of the original.
         let ca = key(&on, "b", "ca/ca.key");
         on.power_off("b");
-        fs::remove_dir_all(on.root("b")).unwrap();
+        on.power_on("b");
+        rebuild(&on, "b");
         on.forget("ha_control_plane.clone");
         apply().succeeds();
         assert_eq!(key(&on, "b", "ca/ca.key"), ca);

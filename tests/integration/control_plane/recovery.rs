@@ -261,7 +261,7 @@ mod soak {
 }
 
 /// Empties the root directory of a node, as if its machine were reinstalled.
-fn rebuild(on: &ControlPlaneEnv, node: &str) {
+pub(super) fn rebuild(on: &ControlPlaneEnv, node: &str) {
     fs::remove_dir_all(on.root(node)).unwrap();
     fs::create_dir(on.root(node)).unwrap();
 }
