@@ -8,6 +8,7 @@ use std::env;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use harness::versions::ETCD;
+use serde_json::Value;
 
 use self::scene::{Neighbours, PROD, SHARED, STAGING};
 
@@ -141,8 +142,11 @@ fn changes(it: &mut Neighbours) {
         it.apply()
             .succeeds()
             .prints("ha_etcd_backup \"staging/backup\"")
-            .prints("keeps the newest");
-        it.run("snapshots --cluster staging").succeeds().prints(snapshot["name"].as_str().unwrap());
+            .prints("out of reach of `snapshots` and `restore`");
+        let listing = it.run("snapshots --json --cluster staging").succeeds().json();
+        let revision = |snapshot: &Value| snapshot["revision"].as_i64().unwrap();
+        let newest = listing.as_array().unwrap().iter().map(revision).max();
+        assert!(Some(revision(snapshot)) <= newest, "{listing}");
     });
 }
 

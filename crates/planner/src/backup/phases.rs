@@ -21,7 +21,7 @@ struct SeenHost<'a> {
 /// # Guarantees
 /// - Nothing is created, overwritten or removed on a host that did not answer or that another resource owns.
 /// - A service starts only after its files are completely written. A requested snapshot is taken before the service starts, so that the
-///   apply reveals settings that do not work.
+///   apply reveals settings that do not work. It is also taken before a former host loses its service.
 /// - Agents are updated one host at a time, and only while all previously updated services run. While one service restarts, the others
 ///   take any snapshot that is due.
 /// - A failed drill is repeated last, so that a drill that keeps failing delays no other change on the hosts. A host that cannot take a
@@ -314,7 +314,7 @@ mod tests {
         assert_eq!(
             steps_until_done(old.clone(), next),
             [
-                "remove the backup service from b: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host keeps the newest"
+                "remove the backup service from b: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host has a newer one"
             ]
         );
         old.hosts.remove(&name("c"));
@@ -457,7 +457,7 @@ mod tests {
             [
                 "take a snapshot on a",
                 "remove the backup service from c and delete the snapshots there: no longer in `cluster.hosts`, and `on_destroy` is \"purge\"",
-                "remove the backup service from b: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host keeps the newest",
+                "remove the backup service from b: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host has a newer one",
             ]
         );
     }
@@ -501,7 +501,7 @@ mod tests {
             },
             &[
                 "start the backup service on a with the current settings",
-                "remove the backup service from d: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host keeps the newest",
+                "remove the backup service from d: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host has a newer one",
                 on_b,
                 on_c,
             ],

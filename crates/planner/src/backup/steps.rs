@@ -104,7 +104,7 @@ impl fmt::Display for Step {
             ),
             Self::Decommission { purges: false, .. } => write!(
                 f,
-                "remove the backup service from {hosts}: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host keeps the newest"
+                "remove the backup service from {hosts}: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host has a newer one"
             ),
             Self::Record(_) => write!(f, "record the applied configuration on {hosts}"),
             Self::Destroy { purges: false, .. } => {

@@ -2,7 +2,6 @@
 
 mod announcement;
 mod metrics;
-mod newest;
 pub(super) mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +42,6 @@ impl Backups<'_> {
             Step::Start(hosts) => self.start(hosts).await,
             Step::Decommission { hosts, purges } => {
                 let keys = self.keys(hosts, true);
-                Box::pin(self.keep_newest(&keys)).await?;
                 if *purges {
                     self.purge_former(&keys).await?;
                 }

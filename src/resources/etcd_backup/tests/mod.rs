@@ -139,7 +139,7 @@ async fn predicts_same_steps_as_apply() {
             "write the backup settings and unit on a, c, d",
             "take a snapshot on a, c, d",
             "start the backup service on a, c, d with the current settings",
-            "remove the backup service from b: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host keeps the newest",
+            "remove the backup service from b: no longer in `cluster.hosts`. Snapshots on that disk stay there, out of reach of `snapshots` and `restore`; a remaining host has a newer one",
         ],
     )
     .await;
