@@ -4,16 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use host::Target;
+use host::{Host, Target, messages};
 use planner::name::ClusterName;
 use planner::operation::{LayerName, Role};
 
 use super::Operation;
 use super::cluster::{Cluster, Part};
-use crate::drivers::control_plane;
-use crate::drivers::records::{
-    AnyRecord, HostEntries, HostObject, read_all, read_current, role_of,
-};
+use crate::drivers::records::{AnyRecord, HostEntries, HostObject, read_current, role_of};
+use crate::drivers::{Unrecorded, control_plane, recorded, seen};
 use crate::engine::record::Record;
 use crate::engine::{Fleet, FleetKey};
 
@@ -26,16 +24,31 @@ struct Mentioned {
 }
 
 impl Mentioned {
-    /// Returns the layer of a record. For a node pool that is its control plane, through which the node is drained.
-    fn in_record(record: &Record) -> Option<Self> {
-        let (kind, name, hosts) = match AnyRecord::of(record)? {
-            AnyRecord::NodePool(pool) => {
+    /// Returns the layer of a record. For a node pool that is its control plane, through which the node is drained. A record that cannot
+    /// be read has a layer without hosts.
+    fn in_record(stored: &messages::Record) -> Option<Self> {
+        // The names of journals have a dot.
+        let (kind, name) = stored.name.split_once('-').filter(|(_, name)| !name.contains('.'))?;
+        let record = Record::parse(stored.format, &stored.content).ok();
+        let (kind, name, hosts) = match record.as_ref().and_then(AnyRecord::of) {
+            Some(AnyRecord::NodePool(pool)) => {
                 (control_plane::KIND, pool.control_plane.name?, pool.control_plane.hosts)
             }
-            other => (record.kind.as_str(), record.name.clone(), other.hosts().clone()),
+            Some(other) => (kind, name.to_owned(), other.hosts().clone()),
+            None => (kind, name.to_owned(), HostEntries::new()),
         };
         Some(Self { role: role_of(kind)?, kind: kind.to_owned(), name: name.parse().ok()?, hosts })
     }
+}
+
+/// Returns true if all hosts answer that they have no complete record of a layer. It was destroyed or never finished, and has no clients.
+async fn is_absent(fleet: &Fleet, kind: &str, name: &ClusterName) -> bool {
+    let lacks_record = async |_, host: Host| {
+        let found = recorded(&host, kind, name.as_str()).await;
+        Ok(matches!(found, Err(Unrecorded::Absent(_) | Unrecorded::Unfinished(_))))
+    };
+    let answers = fleet.observe(lacks_record).await;
+    fleet.keys().all(|key| matches!(answers.get(key), Some(Ok(true))))
 }
 
 impl Cluster {
@@ -51,7 +64,8 @@ impl Cluster {
         }
         self.unsurveyed = operation.named_hosts();
         let keys = self.unsurveyed.iter().map(FleetKey::from).collect();
-        for (key, records) in read_all(&self.readers, &keys).await {
+        let read = async |_, host: Host| host.records(&[]).await;
+        for (key, records) in seen(self.readers.observe_some(&keys, read).await) {
             self.unsurveyed.remove(key.as_str());
             // No other machine's record may make the provider work in a directory of this machine.
             let is_local = self.is_local(key.as_str());
@@ -65,7 +79,8 @@ impl Cluster {
         self.readers = Fleet::new(Arc::clone(&self.hosts), self.machines.clone(), "");
     }
 
-    /// Adds a layer that a record on the machine `source` mentions, with the hosts of its current record.
+    /// Adds a layer that a record on the machine `source` mentions, with the hosts of its current record. If that cannot be read, the
+    /// layer gets the hosts that are known. The checks then fail unless those hosts suffice.
     async fn add_mentioned(
         &mut self,
         source: &str,
@@ -94,12 +109,18 @@ impl Cluster {
                 target.clone_from(&self.machines[key]);
             }
         }
-        let fleet = Fleet::new(Arc::clone(&self.hosts), listed, "");
-        // Without a complete record, the layer was never finished and has no clients.
-        let Ok(current) = read_current(&fleet, &kind, name.as_str()).await else { return };
-        let Some(current) = AnyRecord::of(&current) else { return };
+        if listed.is_empty() {
+            listed.insert(source.into(), self.machines[source].clone());
+        }
+        let fleet = Fleet::new(Arc::clone(&self.hosts), listed.clone(), "");
+        let current = read_current(&fleet, &kind, name.as_str()).await.ok();
+        match current.as_ref().and_then(AnyRecord::of) {
+            Some(current) => listed = targets(current.hosts()),
+            None if is_absent(&fleet, &kind, &name).await => return,
+            None => {}
+        }
         let mut keys = BTreeSet::new();
-        for (key, target) in targets(current.hosts()) {
+        for (key, target) in listed {
             keys.insert(self.add_foreign_machine(&key, &name, target));
         }
         match position {
@@ -124,5 +145,55 @@ impl Cluster {
     /// Lists the layers that [`Self::add_neighbours`] has added.
     pub fn neighbours(&self) -> Vec<LayerName> {
         self.parts.iter().filter(|part| part.is_found).map(Part::title).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use host::{Hosts, Transport};
+    use serde_json::json;
+    use testkit::hosts::FakeHost;
+
+    use super::*;
+    use crate::drivers::records::testing::record;
+    use crate::engine::record::FORMAT;
+
+    /// Returns the machines of the layers that are found on `a`, which has this record. `prepare` sets up the host `b`.
+    async fn found(record: &Record, format: u32, prepare: fn(&FakeHost)) -> Vec<String> {
+        let target = |name: &str, host: FakeHost| Target {
+            name: name.parse().unwrap(),
+            transport: Transport::Custom(Arc::new(host)),
+        };
+        let (a, b) = (FakeHost::new("a"), FakeHost::new("b"));
+        a.remember(&format!("{}-prod", record.kind), format, &record.print().unwrap());
+        prepare(&b);
+        let targets = BTreeMap::from([("a", target("a", a)), ("b", target("b", b))]);
+        let hosts = Arc::new(Hosts::new("anna".to_owned(), None));
+        let mut cluster = Cluster::new(Arc::clone(&hosts));
+        let own = BTreeMap::from([("a".into(), targets["a"].clone())]);
+        cluster.add_machines(&Fleet::new(hosts, own, ""));
+        let operation = Operation::Resume("a".to_owned());
+        cluster.add_neighbours(&operation, |name, _| targets.get(name).cloned()).await;
+        cluster.layer_hosts().into_iter().collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn protects_layer_whose_record_cannot_be_read() {
+        let etcd = record("etcd_cluster", 1, &json!({"members": {"a": {}, "b": {}}}));
+        assert_eq!(found(&etcd, FORMAT, |_| {}).await, ["a", "b of prod"]);
+        assert_eq!(found(&etcd, FORMAT + 1, |_| {}).await, ["a"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn skips_layer_only_if_all_its_hosts_lack_it() {
+        let etcd = record("etcd_cluster", 1, &json!({"members": {"a": {}, "b": {}}}));
+        let unfinished = Record { complete: false, ..etcd };
+        let pool = json!({"control_plane": {"name": "prod", "hosts": {"b": {}}}});
+        let pool = record("node_pool", 1, &pool);
+        let silence = |host: &FakeHost| host.set_unreachable(true);
+        assert_eq!(found(&unfinished, FORMAT, |_| {}).await, [""; 0]);
+        assert_eq!(found(&unfinished, FORMAT, silence).await, ["a", "b of prod"]);
+        assert_eq!(found(&pool, FORMAT, |_| {}).await, [""; 0]);
+        assert_eq!(found(&pool, FORMAT, silence).await, ["b of prod"]);
     }
 }
