@@ -81,7 +81,8 @@ pub(crate) fn describe(
         let (Some(before), Some(was)) = (&before, prior_name(key)) else { return Vec::new() };
         let mut reasons = changed_settings(component, (before, was), (desired, key));
         if is_etcd_ca_changed(prior, planned) {
-            reasons.push("the etcd CA changed");
+            let is_known = planned.etcd.or_default().ca_certificate.known().is_some();
+            reasons.push(if is_known { "the etcd CA changed" } else { "the etcd CA may change" });
         }
         reasons
     })
