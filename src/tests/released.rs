@@ -212,7 +212,7 @@ async fn plans_only_units_and_policy_of_control_plane() {
 
 /// The captured host has no monitor, and its process does not exist.
 #[tokio::test(start_paused = true)]
-async fn plans_only_monitor_of_load_balancer() {
+async fn reports_missing_monitor_of_load_balancer() {
     let hosts = Captured::new();
     let (mut terraform, config) = terraform("ha_load_balancer");
     terraform.has_empty_plan(&hosts, Some(&config)).await;

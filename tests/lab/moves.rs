@@ -8,12 +8,8 @@ use harness::engine::Engine;
 use harness::lab::clients::Clients;
 use harness::lab::nodes::pool;
 use harness::lab::stacked::{BACKUP, Stacked};
-use harness::release::Release;
 
 use crate::running_apply::{LIMIT, during, kill_provider};
-
-/// The last release that could not change these addresses. Its nodes have no annotation, and its virtual IP has a prefix.
-const RELEASE: &str = "c06e9272";
 
 const HOSTS: [usize; 2] = [0, 1];
 const WORKERS: [usize; 2] = [2, 3];
@@ -34,16 +30,12 @@ mod soak {
 
     #[test]
     fn changes_addresses_of_running_cluster() {
-        let (Some(mut on), Some(bind)) = (Stacked::with_nodes(Engine::Terraform, 4), Bind::start())
+        let (Some(on), Some(bind)) = (Stacked::with_nodes(Engine::Terraform, 4), Bind::start())
         else {
             return;
         };
-        on.use_release(&Release::build(RELEASE));
-        let mut cluster = Moving { on, bind };
+        let cluster = Moving { on, bind };
         cluster.create();
-        cluster.shows_faults_of_release();
-        cluster.on.use_current();
-        cluster.repairs_source_address();
         cluster.follows_new_ssh_addresses();
         cluster.moves_to_other_virtual_ip();
         cluster.moves_to_name();
@@ -111,6 +103,7 @@ impl Moving {
         self.set(&[AT_FIRST_IP, FIRST_IP]);
         self.configure([50, 51, 52, 53]);
         on.at.apply();
+        assert!(self.has_own_source(self.holder("NET.100")));
         on.connect_at(&self.expand("NET.100"));
         on.install_pod_network();
         on.kubectl(&self.expand("create configmap -n kube-public cluster-info --from-literal=kubeconfig=https://NET.100:6443")).unwrap();
@@ -155,26 +148,6 @@ impl Moving {
             let text = self.on.kubectl(&format!("get configmap {object} -o yaml")).unwrap();
             assert!(text.contains(&server), "{text}");
         }
-    }
-
-    fn shows_faults_of_release(&self) {
-        assert!(!self.has_own_source(self.holder("NET.100")));
-        self.set(&[AT_NAME, FIRST_IP]);
-        self.on.at.plan().run.prints("drain w1");
-        self.set(&[AT_FIRST_IP, FIRST_IP]);
-        self.configure([60, 61, 62, 63]);
-        self.on.at.run(&["plan"]).fails().prints("All etcd members would be replaced at once");
-    }
-
-    fn repairs_source_address(&self) {
-        self.configure([50, 51, 52, 53]);
-        let holder = self.holder("NET.100");
-        self.ssh(holder, "systemd-run -p StandardOutput=file:/run/addresses ip monitor address");
-        self.unnoticed("the repair of the source address", || {
-            self.on.at.apply_until_clean().prints("connects to other hosts from the virtual IP");
-        });
-        assert!(self.has_own_source(holder));
-        assert!(!self.ssh(holder, "cat /run/addresses").contains("Deleted"));
     }
 
     fn follows_new_ssh_addresses(&self) {

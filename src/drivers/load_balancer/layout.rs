@@ -7,9 +7,9 @@ use formats::balancer::Peers;
 use formats::service::{self, AgentService, Definition, Secrets, Service};
 use planner::launch::Launch;
 use planner::load_balancer::{
-    Binding, Desired, Engine, Files, Interface, Interfaces, Network, Placement, Protocol, Proxy,
-    Versions, address_change, change_unit, keepalived, peers, proxy, proxy_services, proxy_unit,
-    proxy_units, vrrp,
+    Desired, Engine, Files, Interface, Interfaces, Network, Placement, Protocol, Proxy, Versions,
+    address_change, change_unit, keepalived, peers, proxy, proxy_services, proxy_unit, proxy_units,
+    vrrp,
 };
 use planner::name::{ClusterName, Name, TextError};
 use planner::unit_name::Program;
@@ -241,8 +241,7 @@ impl HostLayout {
         &self,
         desired: &Desired,
         addresses: &[Address],
-        second_interface: Option<Interface>,
-        bindings: Vec<Binding>,
+        bindings: Vec<Network>,
         versions: Versions,
         agent: [u8; 32],
     ) -> Option<Wanted> {
@@ -278,7 +277,7 @@ impl HostLayout {
         let interface = self.interface(desired, addresses);
         let interfaces = interface.clone().map(|virtual_ip| Interfaces {
             virtual_ip,
-            own: second_interface,
+            own: self.second_interface(desired, addresses),
             bindings,
         });
         if let Some(interfaces) = &interfaces

@@ -34,7 +34,6 @@ use self::checks::reachability::blocked_address;
 pub use self::checks::status::{NodeReport, Report};
 pub use self::layout::HostLayout;
 pub use self::observe::HostObservation;
-use self::observe::Occasion;
 pub(super) use self::perform::preinstall;
 use self::perform::{peers, start};
 pub use self::run_config::RunConfig;
@@ -149,12 +148,10 @@ impl<'a> Balancer<'a> {
 
     /// Observes all hosts. `new_key` is the key for the monitors, if no host has one yet.
     async fn observe_hosts(&mut self, new_key: &str) {
-        self.observe_once(new_key, false).await;
-        let postpones_vrrp_move =
-            observe::postpones_vrrp_move(&self.observations, &self.run_config);
+        self.observe_once(new_key).await;
         let markers = self.observations.values().filter_map(|it| it.marker.as_ref());
-        if self.run_config.own.resumes(markers) || postpones_vrrp_move {
-            self.observe_once(new_key, postpones_vrrp_move).await;
+        if self.run_config.own.resumes(markers) {
+            self.observe_once(new_key).await;
         }
         self.mark_stuck_proxies();
         self.collect_listening();
@@ -185,7 +182,7 @@ impl<'a> Balancer<'a> {
         self.faults = faults.collect();
     }
 
-    async fn observe_once(&mut self, new_key: &str, postpones_vrrp_move: bool) {
+    async fn observe_once(&mut self, new_key: &str) {
         let (layouts, run_config) = (&self.layouts, &self.run_config);
         let (tried, failed) = (&self.tried, &self.failed);
         let answers = self.fleet.each(async |key, host| {
@@ -196,14 +193,7 @@ impl<'a> Balancer<'a> {
                 Process::Running(running) => !start::has_spec(running, &run_config.desired),
                 _ => false,
             };
-            let observe = || {
-                observe::observe(
-                    &host,
-                    layout,
-                    run_config,
-                    Occasion { postpones_vrrp_move, is_refresh: false },
-                )
-            };
+            let observe = || observe::observe(&host, layout, run_config);
             let limit = if may_overlap { RELOAD_OVERLAP } else { Duration::ZERO };
             poll(limit, start::POLL_INTERVAL, observe, |it| !it.as_ref().is_ok_and(is_old)).await
         });
@@ -289,21 +279,9 @@ pub async fn observe_all(
     layouts: &BTreeMap<FleetKey, HostLayout>,
     run_config: &RunConfig,
 ) -> (BTreeMap<FleetKey, HostObservation>, BTreeMap<FleetKey, Unusable>) {
-    let observe = |postpones_vrrp_move| {
-        fleet.observe(move |key: FleetKey, host| async move {
-            observe::observe(
-                &host,
-                &layouts[&key],
-                run_config,
-                Occasion { postpones_vrrp_move, is_refresh: true },
-            )
-            .await
-        })
-    };
-    let (mut observations, mut unreachable) = split_answers(observe(false).await);
-    if observe::postpones_vrrp_move(&observations, run_config) {
-        (observations, unreachable) = split_answers(observe(true).await);
-    }
+    let observe =
+        async |key: FleetKey, host| observe::observe(&host, &layouts[&key], run_config).await;
+    let (mut observations, unreachable) = split_answers(fleet.observe(observe).await);
     peers::share_key(&mut observations, "");
     (observations, unreachable)
 }

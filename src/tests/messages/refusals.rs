@@ -285,6 +285,7 @@ pub(super) fn of_load_balancers() -> Vec<String> {
         R::SameMachine { name: b(), other: a() },
         R::StateUnknown(vec![a()]),
         R::Unreachable(vec![a()]),
+        R::UnreachableAtMove(vec![a()]),
         R::UnreachableLeaving(vec![a()]),
         R::Foreign { name: a(), owner: s("the load_balancer \"other\" with the id 6f1c") },
         R::Newer { name: a(), format: 2 },

@@ -32,7 +32,7 @@ fn keeps_virtual_ip_from_removed_node() {
     assert_ne!(on.settled_on(&[0, 1, 2]).0, 0);
     on.at.status().succeeds();
 
-    // Without its monitor, the node is like one of an earlier provider version.
+    // Without its monitor, the node has no evidence against itself.
     on.lab.ssh(0, "systemctl stop backend-monitor-api");
     until("the node holds the address", || (on.holders(&[0]) == [0]).then_some(()));
     let link = on.lab.ssh(0, "cat /sys/class/net/host0/address");

@@ -6,12 +6,11 @@ use std::time::{Duration, Instant};
 use harness::engine::Engine;
 use harness::lab::cgroup;
 use harness::lab::program::run;
-use harness::paths;
+use harness::load::{Load, NoAnswer};
 use harness::processes::until;
-use harness::release::Release;
 
-use super::faults::FAILOVER;
-use super::front::Front;
+use super::faults::{self, FAILOVER};
+use super::front::{Front, LBS};
 use crate::running_apply::{during, kill_provider};
 
 const NODES: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
@@ -19,9 +18,6 @@ const VIRTUAL_IP: &str = "192.0.2.100";
 
 /// The host that has the backends, the bridge of the second network, and a client in it.
 const SWITCH: usize = 3;
-
-/// The last release that sends VRRP through the interface of the virtual IP.
-const VRRP_ON_SECOND_NETWORK: &str = "f6388b61";
 
 /// Returns a process in the network namespace of a host.
 fn process(on: &Front, host: usize) -> String {
@@ -95,15 +91,21 @@ mod soak {
     use super::*;
 
     #[test]
-    fn updates_release_without_second_holder() {
-        let Some(mut on) = front(2) else { return };
-        let release = Release::build(VRRP_ON_SECOND_NETWORK);
-        on.at.use_provider(release.provider(), release.agents());
-        on.at.run(&["init"]).succeeds();
+    fn moves_vrrp_without_second_holder() {
+        let Some(on) = front(2) else { return };
         on.at.apply();
+        // All nodes send VRRP through the interface of the virtual IP.
+        for (_, host) in NODES {
+            let edit = "s/interface host0/interface host1/; /track_interface/,+2d";
+            on.lab.ssh(host, &format!("sed -i '{edit}' /etc/balancer-api/keepalived.conf"));
+            on.lab.ssh(host, "systemctl stop keepalived-api");
+        }
+        for (_, host) in NODES {
+            on.lab.ssh(host, "systemctl start keepalived-api");
+        }
+        settled(&on, None);
+        sleep(FAILOVER);
         let holder = settled(&on, None);
-        on.at.use_provider(&paths::built(), std::env::var_os("HA_AGENT_DIRECTORY").unwrap().into());
-        on.at.run(&["init"]).succeeds();
 
         let standby = (holder + 1) % NODES.len();
         let config = || on.lab.ssh(holder, "cat /etc/balancer-api/keepalived.conf");
@@ -111,7 +113,7 @@ mod soak {
             let update = scope.spawn(|| {
                 // This standby keeps running, but cannot be updated.
                 inside(&on, standby, "nft 'table ip wall { chain input { type filter hook input priority 0; tcp dport 22 reject; }; }'");
-                on.at.run(&["apply", "-auto-approve"]);
+                on.at.apply_fails().prints("A change of VRRP needs all load balancer nodes");
                 assert!(config().contains("interface host1"));
                 inside(&on, standby, "nft delete table ip wall");
 
@@ -144,5 +146,26 @@ mod soak {
         assert_eq!(holders(&on), [holder]);
         on.lab.unplug(holder);
         settled(&on, Some(holder));
+    }
+
+    #[test]
+    fn corrects_prefix_on_holder_without_failed_request() {
+        let Some(on) = Front::new(Engine::Tofu, 3) else { return };
+        on.spec(&LBS, &[2], "");
+        on.at.apply();
+        for host in [0, 1] {
+            let edit = "sed -i 's,/32 dev,/25 dev,' /etc/balancer-api/keepalived.conf";
+            on.lab.ssh(host, &format!("{edit} && systemctl reload keepalived-api"));
+        }
+        let has_prefix = |length: u8| {
+            let (holder, _) = on.settled_on(&[0, 1]);
+            on.lab.ssh(holder, "ip address").contains(&format!("{}/{length}", on.virtual_ip()))
+        };
+        until("the holder has the other prefix", || has_prefix(25).then_some(()));
+        let mut watches = NoAnswer::open(on.to(), &on.trust, 10);
+        let load = Load::start(on.to(), &on.trust);
+        let lap = faults::during(&load, "the repair", || drop(on.apply_until_clean("repair")));
+        assert!(has_prefix(32));
+        assert_eq!((lap.failed, watches.cut()), (0, 0), "{lap:?}");
     }
 }

@@ -46,7 +46,7 @@ pub use self::desired::{
     AdditionalIp, Balance, Check, Desired, Install, MAX_CONNECTIONS, MetricsAccess, Placement,
     Protocol, Spec, Timeouts, VirtualIp,
 };
-pub use self::files::binding::Binding;
+pub use self::files::binding::{binding, is_bound};
 pub use self::files::haproxy::{BACKEND_SECTION, Digest, Proxy, proxy, server};
 pub use self::files::keepalived::{Interfaces, fault, is_other_router, vrrp, vrrp_interface};
 pub use self::files::monitor::peers;

@@ -165,11 +165,7 @@ async fn check_node(
     let probe = async || retry_until(ask, is_settled).await.ok_or(Fault::NoAnswer);
     let others = async {
         let mut problems = services.check_if_installed(&hook_unit(name)).await?.problems;
-        // An HAProxy that an earlier provider version has set up works without a monitor.
-        let monitor = match engine {
-            Engine::Haproxy => services.check_if_installed(&monitor_unit).await?,
-            Engine::Nginx => services.check_process(&monitor_unit).await?,
-        };
+        let monitor = services.check_process(&monitor_unit).await?;
         problems.extend(monitor.problems);
         if virtual_ip.is_some() {
             problems.extend(services.check_process(&keepalived).await?.problems);

@@ -70,8 +70,7 @@ impl Balancer<'_> {
         };
         let config = host.read(&layout.files().proxy(engine), 0).await?.content;
         let config = String::from_utf8_lossy(&config);
-        // Until this run has reloaded the proxy, its monitor may be from an earlier provider version, which reports no results.
-        let (checks, is_reloaded) = (Checks::of(&config), self.tried.contains(&layout.key));
+        let checks = Checks::of(&config);
         let try_backends = async || {
             let (report, status) = tokio::join!(
                 peers::report(host, layout.files()),
@@ -80,10 +79,8 @@ impl Balancer<'_> {
             let servers = status.into_iter().flat_map(|(status, _)| status.servers.into_values());
             let up: Vec<_> =
                 servers.filter(|it| it.is_up && !it.is_drained).map(|it| it.endpoint).collect();
-            Ok(report?.map(|report| match &report.checks {
-                None if !is_reloaded && !up.is_empty() => Outcome::Passed,
-                reported if *reported == checks => judge_backends(&report, &up),
-                _ => no_results(),
+            Ok(report?.map(|report| {
+                if report.checks == checks { judge_backends(&report, &up) } else { no_results() }
             }))
         };
         // API servers that this apply has restarted need a moment to pass the checks again.

@@ -1,7 +1,6 @@
 //! The comparison of a node's files with the desired ones.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use host::File;
 use host::messages::{self, file};
@@ -61,20 +60,8 @@ pub(super) fn edited(
     wanted: &Wanted,
     host_facts: &HostFacts<'_>,
     is_monitor_outdated: bool,
-    wrong_source: Option<IpAddr>,
 ) -> Vec<String> {
-    if let Some(address) = wrong_source {
-        return vec![format!(
-            "it connects to other hosts from the virtual IP {address}, which etcd would reject"
-        )];
-    }
     let all = &host_facts.files;
-    // Earlier provider versions wrote another configuration, and no monitor next to HAProxy.
-    if file_state(&wanted.monitor.unit_file, all) == FileState::Nothing
-        && file_state(&wanted.config, all) == FileState::Other
-    {
-        return vec!["the load balancer has no monitor yet".to_owned()];
-    }
     let sentence = |it: &File| match file_state(it, all) {
         FileState::Desired => None,
         FileState::Nothing => Some(format!("{} is missing", it.path)),

@@ -33,7 +33,6 @@ use super::run_config::RunConfig;
 use crate::drivers::agent_service::needrestart;
 use crate::drivers::records::{LoadBalancerRecord, RecordType as _};
 use crate::drivers::{Marker, Recorded, Running as Service, SeenHost, stamp_path};
-use crate::engine::FleetKey;
 
 /// The observed state of a node that answered every request.
 #[derive(Clone, Debug)]
@@ -53,8 +52,6 @@ pub struct HostObservation {
     pub(super) status: Option<Status>,
     /// True if the host holds the virtual IP.
     holds: bool,
-    /// True if VRRP moves to another network.
-    changes_network: bool,
     /// The link-layer addresses of the host.
     pub(super) links: Vec<String>,
     /// The IP addresses of the host.
@@ -159,24 +156,6 @@ impl HostObservation {
     }
 }
 
-/// Returns true if VRRP must stay on the network of the virtual IP for now, where earlier provider versions ran it. A node that
-/// cannot be updated would not hear the others afterwards, and would take the virtual IP.
-pub(super) fn postpones_vrrp_move(
-    observations: &BTreeMap<FleetKey, HostObservation>,
-    run_config: &RunConfig,
-) -> bool {
-    observations.values().any(|node| node.changes_network)
-        && !run_config.desired.nodes.keys().all(|key| observations.contains_key(key.as_str()))
-}
-
-/// The circumstances of an observation.
-#[derive(Clone, Copy)]
-pub(super) struct Occasion {
-    /// The result of the function of that name.
-    pub(super) postpones_vrrp_move: bool,
-    pub(super) is_refresh: bool,
-}
-
 /// Observes one host.
 ///
 /// # Errors
@@ -185,7 +164,6 @@ pub(super) async fn observe(
     host: &Host,
     layout: &HostLayout,
     run_config: &RunConfig,
-    occasion: Occasion,
 ) -> Result<HostObservation, HostError> {
     let records = async { host.records(&[]).await };
     let config = vrrp_config(host, layout, &run_config.desired);
@@ -200,17 +178,11 @@ pub(super) async fn observe(
     let (desired, versions) = (&run_config.desired, versions(&facts));
     let here = layout.with_selinux(facts.selinux == "enforcing");
     let agent = run_config.hosts.agent_digest(&facts.architecture).map_err(incomplete)?;
-    let second = layout
-        .second_interface(desired, &facts.addresses)
-        .filter(|_| !occasion.postpones_vrrp_move);
+    let second = layout.second_interface(desired, &facts.addresses);
     let changes_network =
         second.is_some() && vrrp_interface(&config).is_some_and(|found| Some(found) != second);
-    let bindings =
-        bindings::choose(host, layout, desired, &facts.addresses, &config, occasion.is_refresh)
-            .await?;
-    let Some(mut wanted) =
-        here.wanted(desired, &facts.addresses, second, bindings.all, versions, agent)
-    else {
+    let bindings = bindings::choose(layout, desired, &facts.addresses, &config);
+    let Some(mut wanted) = here.wanted(desired, &facts.addresses, bindings, versions, agent) else {
         let reason = "the settings cannot be written into a systemd unit file";
         return Err(incomplete(reason.to_owned()));
     };
@@ -232,7 +204,7 @@ pub(super) async fn observe(
     }
     let is_monitor_outdated = wanted.monitor.check(&facts).needs_restart
         && matches!(&proxy, Process::Running(running) if running.matches_spec);
-    let mut edited = edited(&wanted, &host_facts, is_monitor_outdated, bindings.wrong_source);
+    let mut edited = edited(&wanted, &host_facts, is_monitor_outdated);
     if let Some((unit, _)) =
         launched.iter().find(|(_, it)| it.settings_on_disk().is_none() && edited.is_empty())
     {
@@ -268,7 +240,6 @@ pub(super) async fn observe(
             holds: holds || manages_previous_address && applied.virtual_ip().is_some_and(has),
         },
         holds,
-        changes_network,
         marker: Marker::of(&records, &run_config.own.claim),
         edited,
         launched,

@@ -45,7 +45,7 @@ pub(super) async fn run(args: &Balancer, mut config: String, shared: &Shared) {
     }
     loop {
         let work = async {
-            // A rollback may bring back a file from a version without the monitor.
+            // Somebody may have replaced the file.
             let Some(checks) = Checks::of(&config) else { return std::future::pending().await };
             Backends::new(checks, &haproxy_backends(&config), None).run(&args.run, shared).await;
         };

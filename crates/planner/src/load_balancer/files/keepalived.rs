@@ -1,9 +1,7 @@
 //! The keepalived configuration, following keepalived.conf(5): the virtual IP and the nodes that may hold it.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use super::binding::Binding;
 use super::haproxy::HEADER;
 use super::units::Files;
 use crate::load_balancer::desired::value_types::{Interface, Network};
@@ -28,7 +26,7 @@ pub struct Interfaces {
     /// The interface that has the node's own address, if that is another one.
     pub own: Option<Interface>,
     /// The form of each virtual IP on these interfaces. One that is missing has its configured form.
-    pub bindings: Vec<Binding>,
+    pub bindings: Vec<Network>,
 }
 
 impl Interfaces {
@@ -137,12 +135,9 @@ vrrp_instance {name} {{
         own = placement.address,
         fault = if versions.supports_fault_no_peer() { FAULT } else { "" },
     );
-    let mut routes = BTreeSet::new();
-    let mut line = |address: Network, interface: &Interface| {
-        let binding =
-            interfaces.bindings.iter().find(|it| it.network.address() == address.address());
-        routes.extend(binding.into_iter().flat_map(|it| it.routes(interface)));
-        let address = binding.map_or(address, |it| it.network);
+    let line = |address: Network, interface: &Interface| {
+        let binding = interfaces.bindings.iter().find(|it| it.address() == address.address());
+        let address = binding.copied().unwrap_or(address);
         let lifetime = if address.address().is_ipv6() { " preferred_lft 0" } else { "" };
         format!("        {address} dev {interface}{lifetime}\n")
     };
@@ -173,9 +168,6 @@ vrrp_instance {name} {{
             "    virtual_ipaddress_excluded {{\n{}    }}\n",
             lines.collect::<String>()
         );
-    }
-    if !routes.is_empty() {
-        let _ = write!(text, "    virtual_routes {{\n{}    }}\n", String::from_iter(routes));
     }
     text.push_str("}\n");
     Some(text)

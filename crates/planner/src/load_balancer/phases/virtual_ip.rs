@@ -64,6 +64,10 @@ pub(super) fn start_first_holder(desired: &Desired, observed: &Observed) -> Phas
 /// other, and each would take the virtual IP. [`converge`] starts the standbys again once the holder has moved.
 pub(super) fn stop_standbys(observed: &Observed) -> PhaseResult {
     let running = || observed.seen().filter(|(_, facts)| facts.runs_keepalived());
+    if has_unreachable(observed) && running().any(|(_, facts)| facts.moves_vrrp) {
+        let unreachable = keys_where(observed.nodes.iter(), |node| node.seen().is_none());
+        return Some(Next::Refuse(Refusal::UnreachableAtMove(unreachable)));
+    }
     if running().count() < 2 || !observed.seen().any(|(_, facts)| facts.moves_vrrp) {
         return None;
     }

@@ -164,6 +164,11 @@ pub enum Refusal {
         "cannot reach {} to apply the change; all reachable nodes were updated: restore the connection, or remove the unreachable nodes from `nodes`", List(.0)
     )]
     Unreachable(Vec<Name>),
+    /// VRRP would move to another network or router without these hosts.
+    #[error(
+        "cannot reach {}, and a node that misses this change of VRRP would hold a virtual IP next to the others: restore the connection, or remove the unreachable nodes from `nodes`", List(.0)
+    )]
+    UnreachableAtMove(Vec<Name>),
     /// These hosts must be cleaned but are unreachable.
     #[error(
         "cannot reach {} to remove the load balancer, which may still be running there: restore the connection, or list permanently lost machines in `lost_hosts`", List(.0)

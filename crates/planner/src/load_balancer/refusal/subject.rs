@@ -78,7 +78,9 @@ impl Refusal {
             | Self::OldProxy { name, .. }
             | Self::DidNotComeUp { name, .. }
             | Self::WouldStopLast(name) => Subject::Node(name.clone()),
-            Self::StateUnknown(names) | Self::Unreachable(names) => match names.as_slice() {
+            Self::StateUnknown(names)
+            | Self::Unreachable(names)
+            | Self::UnreachableAtMove(names) => match names.as_slice() {
                 [name] => Subject::Node(name.clone()),
                 _ => Subject::Nodes,
             },

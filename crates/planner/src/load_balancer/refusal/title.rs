@@ -30,6 +30,7 @@ impl Refusal {
             Self::SameMachine { .. } => "Two load balancer nodes are the same machine",
             Self::StateUnknown(_) => "New load balancer nodes are unreachable",
             Self::Unreachable(_) => "Unreachable load balancer nodes were not updated",
+            Self::UnreachableAtMove(_) => "A change of VRRP needs all load balancer nodes",
             Self::UnreachableLeaving(_) => "Unreachable load balancer nodes cannot be removed",
             Self::Foreign { .. } => "A host belongs to another load balancer",
             Self::Newer { .. } => "A host was set up by a newer provider version",

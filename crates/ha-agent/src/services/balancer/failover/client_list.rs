@@ -29,8 +29,7 @@ pub(super) struct ClientList {
 impl From<Clients> for ClientList {
     fn from(clients: Clients) -> Self {
         let mut hasher = DefaultHasher::new();
-        // The nodes of an earlier version hash an `Option`. With another digest, they would get the list in every answer.
-        Some(&clients).hash(&mut hasher);
+        clients.hash(&mut hasher);
         Self { clients: Arc::new(clients), digest: hasher.finish() }
     }
 }

@@ -51,21 +51,18 @@ const MAX_CONNECTIONS_FOR_UNKNOWN: usize = 64;
 
 /// The state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "independent facts, in a message that earlier versions read"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct NodeState {
     /// True if the node has the virtual IP.
     #[serde(rename = "holds")]
     pub(super) has_virtual_ip: bool,
     /// True if its proxy and keepalived run, and a backend answers it.
     pub(super) can_serve: bool,
-    /// True if one of its peers answers on time, and another is slow. Earlier versions did not send this.
-    #[serde(default, rename = "sees_laggard")]
+    /// True if one of its peers answers on time, and another is slow.
+    #[serde(rename = "sees_laggard")]
     pub(super) sees_slow_peer: bool,
-    /// True if all backends have passed its checks on time for a while. Earlier versions did not send this.
-    #[serde(default, rename = "is_calm")]
+    /// True if all backends have passed its checks on time for a while.
+    #[serde(rename = "is_calm")]
     pub(super) are_backends_stable: bool,
     /// A number that changes whenever a backend passes a check of the node.
     #[serde(rename = "passes")]

@@ -87,6 +87,22 @@ fn moves_vrrp_while_only_holder_runs_keepalived() {
 }
 
 #[test]
+fn moves_vrrp_only_with_all_nodes() {
+    let it = with_vip();
+    let seen = observed(
+        &it,
+        "lb1 other config, other VRRP network, keepalived outdated, holder; lb2 unreachable",
+    );
+    assert!(matches!(next(&it, &seen), Next::Refuse(Refusal::UnreachableAtMove(_))));
+    // Without any keepalived, there is no virtual IP to protect.
+    check(
+        &it,
+        "lb1 other config, other VRRP network, keepalived stopped; lb2 unreachable",
+        "validate and write the configuration on lb1",
+    );
+}
+
+#[test]
 fn explains_unheld_virtual_ip() {
     let it = with_vip();
     let mut seen = observed(&it, "lb1 unfinished; lb2 unfinished");
