@@ -2,7 +2,7 @@
 //! the log of each apply into `target/bench/operations`.
 //!
 //! `scripts/bench operations` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the directory
-//! with the agents that `scripts/build/agents` builds. `OPERATIONS_RELEASE=COMMIT` measures a released commit instead, and leaves the
+//! with the agents that `scripts/build/agents` builds. `RELEASE=last` measures the last release instead, and leaves the
 //! page as it is.
 
 use std::fmt::Write as _;
@@ -57,9 +57,9 @@ struct Side {
 }
 
 pub(crate) fn main() -> Result<()> {
-    match env::var("OPERATIONS_RELEASE") {
-        Ok(commit) => measure("released", Some(&commit)).map(drop),
-        Err(_) => publish(),
+    match Release::requested() {
+        Some(release) => measure("released", Some(&release)).map(drop),
+        None => publish(),
     }
 }
 
@@ -87,10 +87,10 @@ fn publish() -> Result<()> {
 }
 
 /// Performs all operations on one cluster, with the current build or with a release.
-fn measure(name: &'static str, release: Option<&str>) -> Result<Vec<Measured>> {
+fn measure(name: &'static str, release: Option<&Release>) -> Result<Vec<Measured>> {
     let mut on = Stacked::new(Engine::Terraform, 6).ok_or("there are no hosts to measure with")?;
-    if let Some(commit) = release {
-        on.use_release(&Release::build(commit));
+    if let Some(release) = release {
+        on.use_release(release);
     }
     let mut side = Side { name, on, logs: logs("operations").join(name), measured: Vec::new() };
     eprintln!("{name}: the logs are in {}", side.logs.display());

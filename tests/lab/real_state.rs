@@ -1,6 +1,6 @@
 //! Processes that differ from the provider's records, and clusters that do no work although their processes run.
 //!
-//! `RELEASE=COMMIT` runs the tests with a released provider.
+//! `RELEASE=last` runs the tests with the last release.
 
 use std::time::Duration;
 use std::{env, fs};
@@ -237,18 +237,14 @@ mod soak {
     }
 }
 
-fn release() -> Option<Release> {
-    env::var("RELEASE").ok().map(|commit| Release::build(&commit))
-}
-
 fn run_status(on: &Stacked) -> Run {
-    let Some(release) = release() else { return on.at.status() };
+    let Some(release) = Release::requested() else { return on.at.status() };
     on.at.output("status", on.at.command_of_provider_in(release.provider(), &["status"]))
 }
 
 fn created(on: Option<Stacked>, hosts: &[usize], more: &str) -> Option<Stacked> {
     let mut on = on?;
-    if let Some(release) = release() {
+    if let Some(release) = Release::requested() {
         on.use_release(&release);
     }
     on.configure(hosts, &[], more);

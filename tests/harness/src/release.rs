@@ -1,14 +1,10 @@
-//! The commits that count as releases, with their binaries and sources.
+//! The last release, with its binaries and sources.
 
+use std::env;
 use std::path::{Path, PathBuf};
 
 use crate::lab::program::run;
 use crate::paths;
-
-/// Returns the commit of the last release.
-pub fn last() -> &'static str {
-    include_str!("../../fixtures/released/last").trim()
-}
 
 /// A built release.
 pub struct Release {
@@ -16,10 +12,15 @@ pub struct Release {
 }
 
 impl Release {
-    /// Builds a commit, unless the cache has it already.
-    pub fn build(commit: &str) -> Self {
-        let directory = run(&paths::script("lab/released-binaries"), &[commit]).unwrap();
+    /// Builds the last release, unless the cache has it already.
+    pub fn last() -> Self {
+        let directory = run(&paths::script("lab/released-binaries"), &[]).unwrap();
         Self { directory: directory.trim().into() }
+    }
+
+    /// Returns the last release if `RELEASE=last` is set. With it, a new test can show that it finds a fault.
+    pub fn requested() -> Option<Self> {
+        env::var("RELEASE").is_ok_and(|it| it == "last").then(Self::last)
     }
 
     /// Returns the directory with the provider.

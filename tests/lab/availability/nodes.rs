@@ -10,7 +10,7 @@ use harness::lab::availability::{Fault, Role, Trial};
 use harness::lab::nodes::pool;
 use harness::lab::stacked::Stacked;
 use harness::processes::until;
-use harness::release::{self, Release};
+use harness::release::Release;
 use serde_json::{Value, json};
 
 use super::{FAILOVER, FAULT, THREE, assert_carries_on};
@@ -53,7 +53,7 @@ mod soak {
             pool(),
             json!({ "w1": { "address": on.lab.address(4) } })
         );
-        on.use_release(&Release::build(release::last()));
+        on.use_release(&Release::last());
         on.configure(&THREE, &[], &released);
         on.at.apply();
         on.install_pod_network();

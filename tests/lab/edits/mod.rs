@@ -1,6 +1,6 @@
 //! Valid edits and plausible mistakes, made to a cluster that clients are using. `table.txt` has the edits.
 //!
-//! `ROWS=quota,valid` limits a run to the rows with one of these texts, and `RELEASE=COMMIT` runs them with a released provider. The
+//! `ROWS=quota,valid` limits a run to the rows with one of these texts, and `RELEASE=last` runs them with the last release. The
 //! output of each row goes to `target/tmp/edits`.
 
 mod mishaps;
@@ -101,8 +101,8 @@ fn run_section(section: &str, mishaps: &[mishaps::Mishap]) {
 
 impl Edited {
     fn create(mut on: Stacked, bind: Bind, base: Arguments) -> Self {
-        if let Ok(commit) = env::var("RELEASE") {
-            on.use_release(&Release::build(&commit));
+        if let Some(release) = Release::requested() {
+            on.use_release(&release);
         }
         let (at, lab) = (&on.at, &on.lab);
         on.use_name_server(&bind);

@@ -2,12 +2,15 @@
 //! first control plane host `cp1`.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Instant;
 
 use harness::engine::Engine;
 use harness::lab::clients::Clients;
 use harness::lab::nodes::pool;
 use harness::lab::stacked::Stacked;
+use harness::paths;
+use harness::release::Release;
 use harness::run::Run;
 use harness::versions::{ETCD, ETCD_PREVIOUS_PATCH, KUBERNETES};
 
@@ -31,6 +34,8 @@ pub(super) struct Neighbours {
     /// The clients of prod.
     clients: Option<Clients>,
     pub(super) on: Stacked,
+    /// The directory with the provider.
+    provider: PathBuf,
     /// Empty once staging is destroyed.
     pub(super) staging: Arguments,
 }
@@ -38,9 +43,14 @@ pub(super) struct Neighbours {
 impl Neighbours {
     /// Creates both clusters in one apply. Returns `None` if this machine cannot run a lab.
     pub(super) fn create() -> Option<Self> {
-        let on = Stacked::with_nodes(Engine::Terraform, 6)?;
+        let mut on = Stacked::with_nodes(Engine::Terraform, 6)?;
+        let mut provider = paths::built();
+        if let Some(release) = Release::requested() {
+            on.use_release(&release);
+            release.provider().clone_into(&mut provider);
+        }
         on.offer_etcd(&[ETCD_PREVIOUS_PATCH]);
-        let mut it = Self { clients: None, on, staging: Arguments::new() };
+        let mut it = Self { clients: None, on, provider, staging: Arguments::new() };
         it.staging = it.arguments("staging", &STAGING, 72);
         it.set("etcd_version", &format!("{ETCD_PREVIOUS_PATCH:?}"));
         for (name, port) in [
@@ -150,7 +160,8 @@ impl Neighbours {
     /// Runs a command of the provider.
     pub(super) fn run(&self, line: &str) -> Run {
         let words: Vec<&str> = line.split(' ').collect();
-        let run = Run::new(line, &self.on.at.provider_command(&words).output().unwrap());
+        let mut command = self.on.at.command_of_provider_in(&self.provider, &words);
+        let run = Run::new(line, &command.output().unwrap());
         eprintln!("$ {}", run.text);
         run
     }

@@ -25,7 +25,7 @@ use harness::lab::Lab;
 use harness::lab::clients::{Clients, Lap};
 use harness::lab::stacked::Stacked;
 use harness::lived_in::LivedIn;
-use harness::release::{self, Release};
+use harness::release::Release;
 use harness::run::Run;
 use harness::transcript;
 use harness::versions::{ETCD_PREVIOUS_PATCH, KUBERNETES};
@@ -108,7 +108,7 @@ fn tell(engine: Engine) {
     let chapters = selected();
     let Some(lab) = Lab::with_packages(NAMES.len()) else { return };
     let cluster = Stacked::on(lab, engine);
-    let creator = (chapters[0].name == TAKES_OVER).then(|| Release::build(release::last()));
+    let creator = (chapters[0].name == TAKES_OVER).then(Release::last);
     let mut story = chapter("creates", || Story::create(cluster, creator.as_ref()));
     story.has_transcripts = matches!(engine, Engine::Terraform) && chapters.len() == CHAPTERS.len();
     for Chapter { name, run, .. } in chapters {

@@ -8,9 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use harness::engine::Engine;
 use harness::local_control_plane::ControlPlaneEnv;
-use harness::paths;
 use harness::processes::{Running, until_within};
-use harness::release::Release;
 use harness::run::Run;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, GeneralSubtree, IsCa, KeyPair,
@@ -77,17 +75,6 @@ fn expiring_cas(on: &ControlPlaneEnv, at: SystemTime) -> [String; 2] {
 fn wait_for_expiry(on: &ControlPlaneEnv, at: SystemTime) {
     until_within(LIMIT, "the CAs expire", || (at < SystemTime::now()).then_some(()));
     assert!(!reads_secret(on, "kubeconfig"));
-}
-
-/// Runs the engine with the provider of the commit `4156378d`.
-fn run_released(on: &ControlPlaneEnv, arguments: &[&str]) -> Run {
-    let released = Release::build("4156378d");
-    on.overrides(released.provider());
-    let mut command = on.command(arguments);
-    command.env("HA_AGENT_DIRECTORY", released.agents());
-    let done = on.output("the released provider", command);
-    on.overrides(&paths::built());
-    done
 }
 
 /// Interrupts an apply when the node has begun this phase.
@@ -159,17 +146,16 @@ mod soak {
     }
 
     #[test]
-    fn leaves_phase_3_of_released_provider_with_unusable_ca() {
+    fn reverses_rotation_after_hosts_have_switched() {
         let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
         configure(&on, &[], &[]);
-        run_released(&on, &APPLY).succeeds();
+        on.apply();
         write_secret(&on);
-        let ca = constrained_ca(&on);
+        let ca = own_ca(&on, "company", |_| ());
         configure(&on, &[&ca], &[]);
-        run_released(&on, &APPLY).succeeds();
-        configure(&on, &[&ca, END, "timeouts = { update = \"90s\" }"], &[]);
-        run_released(&on, &APPLY).fails();
-        assert!(!reads_secret(&on, "kubeconfig"));
+        on.apply();
+        configure(&on, &[&ca, END], &[]);
+        interrupt_in(&on, "Switch");
 
         configure(&on, &[], &[]);
         on.apply_until_clean();
@@ -240,14 +226,17 @@ mod soak {
     }
 
     #[test]
-    fn follows_etcd_after_released_provider_dropped_its_ca() {
+    fn follows_etcd_that_has_dropped_its_ca() {
         let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
         configure(&on, &[], &[]);
-        run_released(&on, &APPLY).succeeds();
+        on.apply();
         write_secret(&on);
-        for etcd in [&[ROTATE][..], &[ROTATE, END]] {
+        // Without this record, etcd cannot ask the control plane which CA it uses.
+        let consumers = "var/lib/ha-agent/records/etcd_cluster-store.consumers";
+        fs::remove_file(on.root("etcd").join(consumers)).unwrap();
+        for etcd in [&[ROTATE][..], &[ROTATE, END, "clients_trust_new_ca = true"]] {
             configure(&on, &[], etcd);
-            run_released(&on, &APPLY_ETCD).succeeds();
+            on.run(&APPLY_ETCD).succeeds();
         }
         on.apply_until_clean();
         assert!(reads_secret(&on, "kubeconfig"));

@@ -48,7 +48,7 @@ mod soak {
 
 fn updates() {
     let (Some(mut on), Some(bind)) = (hosts(Engine::Terraform, 2), Bind::start()) else { return };
-    let release = Release::build(COMMIT);
+    let release = Release::last();
     let directory = format!("tests/fixtures/released/{COMMIT}");
     on.offer_etcd(&[ETCD]);
     on.offer(KUBERNETES);
