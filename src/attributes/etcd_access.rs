@@ -112,19 +112,6 @@ pub(crate) fn open(
     Ok((Access { name, ca, members }, fleet))
 }
 
-/// Returns a stored object with one endpoint for each host, so that [`open`] accepts it. After a failed apply, earlier providers
-/// stored the new `hosts` with the old `endpoints`.
-pub(crate) fn repaired(stored: &Value<EtcdAccessModel>) -> Value<EtcdAccessModel> {
-    let mut model = stored.clone();
-    if let Value::Known(EtcdAccessModel { endpoints: Value::Known(all), hosts, .. }) = &mut model
-        && let (Some(first), Some(hosts)) = (all.first().cloned(), hosts.known())
-    {
-        // Only the port of an endpoint is used.
-        all.resize(hosts.len(), first);
-    }
-    model
-}
-
 /// Returns the port of a client URL.
 pub(crate) fn port(endpoint: &str) -> Option<u16> {
     endpoint.strip_prefix("https://")?.rsplit_once(':')?.1.parse().ok()
@@ -166,16 +153,6 @@ mod tests {
         let members: Vec<_> = access.members.iter().map(|(k, it)| format!("{k} {it}")).collect();
         assert_eq!(members, ["a 127.0.0.2:2379", "b 127.0.0.3:2390"]);
         assert!(fleet.keys().map(FleetKey::as_str).eq(["a", "b"]));
-    }
-
-    #[tokio::test]
-    async fn opens_stored_object_with_endpoints_of_former_members() {
-        let mut access = whole();
-        access["hosts"].as_object_mut().unwrap().remove("a");
-        let model = decode(&datum(&access, EtcdAccessModel::schema(0).ty())).unwrap();
-        let (model, client) = (repaired(&Value::Known(model)), client(json!({}), &[]));
-        let (access, _) = open(&model, &Path::root("etcd"), &client).unwrap();
-        assert!(access.members.keys().map(FleetKey::as_str).eq(["b"]));
     }
 
     #[tokio::test]

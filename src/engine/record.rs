@@ -29,11 +29,10 @@ pub struct Record {
     pub revision: u64,
 }
 
-/// The key under which [`Record::revision`] is stored. It is inside `applied`, where earlier providers accept unknown keys.
+/// The key under which [`Record::revision`] is stored, inside `applied`.
 const REVISION: &str = "record_revision";
 
-/// The format version that [`Record::print`] writes. Any change to the fields needs a new version, because an older provider would lose
-/// a field that it does not know.
+/// The format version that [`Record::print`] writes.
 pub const FORMAT: u32 = 1;
 
 /// The reason why a stored record cannot be used.

@@ -64,7 +64,7 @@ pub(crate) fn host(transport: &Value<HostModel>) -> Json {
         "host_key": host.host_key.known(), "transport": host.transport.known(),
         "root": host.root.known(),
     });
-    // Omit these keys when unset, so that a record stays identical to one that an earlier version wrote.
+    // Omit these keys when unset, which keeps the record of a large pool small.
     for (name, value) in [("instance_id", &host.instance_id), ("zone", &host.zone)] {
         if let Some(value) = value.known() {
             object[name] = value.as_str().into();

@@ -65,7 +65,6 @@ impl HostModel {
             zone: self.zone.known().cloned(),
             transport: self.transport.known().cloned(),
             root: self.root.known().cloned(),
-            unknown: serde_json::Map::new(),
         }
     }
 

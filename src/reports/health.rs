@@ -165,14 +165,6 @@ pub(crate) fn unhealthy(
     Some(warnings.chain(drift).collect::<Diagnostics>()).filter(Diagnostics::has_errors)
 }
 
-/// Returns the warning for a plan whose `drift` another provider version has written.
-pub(crate) fn not_refreshed(object: &str) -> Diagnostic {
-    let detail = "The attribute `drift` in the state comes from another provider version, and this plan has not refreshed \
-        the resource. The plan may lack steps, and its apply stops before any step that removes a host or moves data aside.";
-    Diagnostic::warning(format!("{object} was not refreshed"), detail)
-        .hint("Plan without `-refresh=false`.")
-}
-
 /// Describes the services that are still down after an apply, with the next actions. Returns `None` if there is none.
 pub(crate) fn still_down(health: &Health) -> Option<String> {
     let down: Vec<_> = health.problems.iter().filter(|it| it.fault.is_outage()).collect();

@@ -134,7 +134,7 @@ impl CaSettings {
             || stops_trusting && observed.values().any(|it| it.previous.is_some())
             || self.own != prior.own
             || self.generations.first() != prior.generations.first()
-            || findings.may_have(About::CaRotation);
+            || findings.has(About::CaRotation);
         plan.changes_keys = plan.changes_outputs || self.generations != prior.generations;
         plan
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value as Json};
+use serde_json::Value as Json;
 
 use super::null_as_default;
 
@@ -20,9 +20,6 @@ pub struct HostObject {
     pub zone: Option<String>,
     pub transport: Option<String>,
     pub root: Option<String>,
-    /// The attributes that a later release has added.
-    #[serde(flatten)]
-    pub unknown: Map<String, Json>,
 }
 
 impl HostObject {
@@ -111,21 +108,5 @@ impl AccessObject {
     /// Returns true if the resource has this ID.
     pub fn has_id(&self, id: &str) -> bool {
         self.id.as_deref() == Some(id)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn keeps_unknown_attributes_of_host() {
-        let stored = json!({"address": "a", "port": 22, "later": {"weight": 1.10, "size": 3}});
-        let written = json!(HostObject::of(&stored).unwrap());
-        for (name, value) in stored.as_object().unwrap() {
-            assert_eq!(written[name], *value, "{name}");
-        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use planner::health::{About, Health};
+use planner::health::Health;
 use tfplugin::api::{
     Applied, Context, Created, Deleted, ImportKey, Imported, Object, Planning, Read, Resource,
     Wanted,
@@ -27,10 +27,11 @@ use crate::engine::FleetKey;
 use crate::engine::Stopped;
 use crate::lifecycle::fleet::{untested_connection_warning, update_host_records};
 use crate::lifecycle::import::{HostResourceIdentity, import_command};
+use crate::lifecycle::migrations;
 use crate::provider::host_key_pins::Locations;
 use crate::provider::{Client, Ha};
 use crate::reports::explain::explain;
-use crate::reports::health::{excuse_disks, not_refreshed, stays_down, still_down, without_effect};
+use crate::reports::health::{excuse_disks, stays_down, still_down, without_effect};
 use crate::reports::unusable_hosts::{UnusableHosts, skipped, with_causes};
 
 /// The adapter that implements Terraform's [`Resource`] for a [`HostResource`].
@@ -61,7 +62,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
         let relocated = relocation::assume(change);
         let drift = change.prior.as_mut().map(|it| R::drift(&mut it.state).or_default());
         let common = R::common(&mut change.private);
-        common.findings = common.findings.clone().reconciled_with(&drift.unwrap_or_default());
+        common.findings = migrations::findings(&common.findings, &drift.unwrap_or_default());
         let findings = common.findings.clone();
         if let Some(prior) = &change.prior {
             // An apply treats a suspended host as unreachable, unless it removes or replaces that host.
@@ -75,11 +76,6 @@ impl<R: HostResource> Resource for OnHosts<R> {
         if let Some(doubtful) = relocated {
             doubtful.approve::<R>(&mut change.private);
         }
-        found.extend(
-            findings
-                .has(About::Unknown)
-                .then(|| not_refreshed(&display_name::<R>(&change.planned))),
-        );
         if !found.has_errors() {
             found.extend(R::preview(client, change, context).await);
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use planner::health::{About, Finding, Findings};
+use planner::health::{Finding, Findings};
 use serde::{Deserialize, Serialize};
 
 use super::{HostResource, ResultOf};
@@ -50,16 +50,13 @@ pub(super) fn forget_refresh<R: HostResource>(
     });
 }
 
-/// Returns the destructive steps that a create or an update may perform. There are none if the plan did not understand `drift`.
+/// Returns the destructive steps that a create or an update may perform.
 pub(super) fn approved<R: HostResource>(
     mut private: R::Private,
     prior: Option<&R::Model>,
     planned: &R::Model,
 ) -> ApprovedChanges {
     let common = R::common(&mut private);
-    if common.findings.has(About::Unknown) {
-        return ApprovedChanges::default();
-    }
     R::approve_always(&mut common.approved, prior, planned);
     common.approved.clone()
 }
@@ -71,5 +68,7 @@ pub(super) fn repair_steps<R: HostResource>(state: &R::Model, findings: &Finding
         let names_host = R::hosts(state).any(|it| Some(it.key) == finding.host.as_deref());
         if names_host { format!("repair {finding}") } else { format!("repair: {finding}") }
     };
-    findings.0.iter().map(step).collect()
+    let mut steps: Vec<String> = findings.0.iter().map(step).collect();
+    steps.dedup();
+    steps
 }

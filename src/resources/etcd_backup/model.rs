@@ -191,7 +191,7 @@ pub(super) fn needs_snapshot(
             || before.encryption != planned.encryption
             || generation(before) != generation(planned)
             || loses_hosts(before, planned)
-            || findings.may_have(About::Snapshot)
+            || findings.has(About::Snapshot)
     })
 }
 

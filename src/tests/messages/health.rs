@@ -22,7 +22,7 @@ use crate::lifecycle::host_resource::forecast::{
     protected_object_warning,
 };
 use crate::reports::health::{
-    Refreshed, advice, not_refreshed, report, stays_down, still_down, unhealthy, without_effect,
+    Refreshed, advice, report, stays_down, still_down, unhealthy, without_effect,
 };
 use crate::resources::etcd_backup::unlisted_directory;
 use crate::resources::etcd_cluster::lifecycle::refresh::warning;
@@ -162,7 +162,6 @@ pub(super) fn all() -> Vec<String> {
     let (drift, mut found) = report(OBJECT, refreshed, health, &ReportedFacts::default());
     found.extend(unhealthy(OBJECT, &drift.lines(), &Diagnostics::new()).unwrap());
     found.push(without_effect(stays_down(OBJECT, still_down(&looping).unwrap()), "start b"));
-    found.push(not_refreshed(OBJECT));
     found.push(unlisted_directory("/srv/etcd", "no answer within `timeouts.read`"));
     found.extend([protected_object_warning(OBJECT), existing_object_warning(OBJECT)]);
     found.extend(doomed_sources());

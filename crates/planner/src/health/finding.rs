@@ -46,9 +46,6 @@ pub enum About {
     Agent,
     /// A disk for snapshots that is not mounted. No step repairs that.
     Disk,
-    /// A finding of another provider version, which may have any subject.
-    #[serde(other)]
-    Unknown,
 }
 
 impl Finding {
@@ -95,16 +92,6 @@ impl fmt::Display for Finding {
 pub struct Findings(pub Vec<Finding>);
 
 impl Findings {
-    /// Returns these findings if `drift` was written from them, and otherwise one finding with an unknown subject for each line. The two
-    /// differ after an apply, which empties `drift`, and in the states of earlier provider versions, which stored only `drift`.
-    #[must_use]
-    pub fn reconciled_with(self, drift: &[String]) -> Self {
-        if self.lines() == drift {
-            return self;
-        }
-        Self(drift.iter().map(|it| Finding::new(it).about(About::Unknown)).collect())
-    }
-
     /// Returns the value of `drift`.
     pub fn lines(&self) -> Vec<String> {
         self.0.iter().map(ToString::to_string).collect()
@@ -120,44 +107,8 @@ impl Findings {
         self.0.iter().any(|it| it.about == about)
     }
 
-    /// Returns true if a finding has this subject, or an unknown one.
-    pub fn may_have(&self, about: About) -> bool {
-        self.has(about) || self.has(About::Unknown)
-    }
-
     /// Lists the hosts that have a finding with this subject.
     pub fn hosts(&self, about: About) -> impl Iterator<Item = &str> {
         self.0.iter().filter(move |it| it.about == about).filter_map(|it| it.host.as_deref())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn guesses_no_subject_from_drift() {
-        let found = Findings(vec![Finding::on("a", "it failed").about(About::Drill)]);
-        assert_eq!(found.clone().reconciled_with(&["a: it failed".to_owned()]), found);
-        assert!(found.hosts(About::Drill).eq(["a"]) && !found.may_have(About::Bundle));
-        assert!(found.clone().reconciled_with(&[]).is_empty());
-
-        let released = Findings::default().reconciled_with(&found.lines());
-        assert_eq!(released.lines(), found.lines());
-        assert!(!released.has(About::Drill) && released.may_have(About::Bundle));
-    }
-
-    #[test]
-    fn reads_subject_of_later_version() {
-        let stored =
-            r#"[{"host":"a","text":"x","about":"ca_rotation"},{"text":"y","about":"weather"}]"#;
-        let found: Findings = serde_json::from_str(stored).unwrap();
-        assert_eq!(
-            found.0,
-            [
-                Finding::on("a", "x").about(About::CaRotation),
-                Finding::new("y").about(About::Unknown)
-            ]
-        );
     }
 }

@@ -43,6 +43,7 @@ use crate::lifecycle::host_resource::{
     CommonPrivate, Concludes, Converges, Describes, InputsOf, Job, OnHosts, Refreshes, ResultOf,
     differs_only_in_transport, known, stopped_by_unreachable_hosts, unknown, with_recorded,
 };
+use crate::lifecycle::migrations;
 use crate::lifecycle::recorded_config::applied;
 use crate::provider::{Client, Unresolved};
 use crate::reports::health::Refreshed;
@@ -148,7 +149,7 @@ impl Converges for ControlPlane {
         let desired = known::<Self, _>(spec::for_run(prior, wanted))?;
         let is_new = prior.is_none() && wanted.id.known().is_none();
         let is_stored = prior.is_none() && !is_new;
-        let etcd = if is_stored { &etcd_access::repaired(&wanted.etcd) } else { &wanted.etcd };
+        let etcd = if is_stored { &migrations::etcd_access(&wanted.etcd) } else { &wanted.etcd };
         let (access, etcd) = etcd_access::open(etcd, &Path::root("etcd"), client)?;
         let all = [Some(wanted), prior].into_iter().flatten();
         let begun = private.begun.parts::<NodeModel>();

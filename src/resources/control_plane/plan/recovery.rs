@@ -109,8 +109,7 @@ pub(crate) fn plan_bundle(
     changes_keys: bool,
     findings: &Findings,
 ) {
-    let is_outdated =
-        changes_keys || findings.may_have(About::Bundle) || may_be_cloned(prior, planned);
+    let is_outdated = changes_keys || findings.has(About::Bundle) || may_be_cloned(prior, planned);
     let inputs = |model: &ControlPlaneModel| {
         let has_previous = generations(model).is_some_and(|it| 1 < it.service_account_key);
         let trusts =

@@ -233,7 +233,7 @@ fn observed(
                 facts.certificates = Certificates::OtherNames;
             }
             facts.bundle = match prior.map(|it| &it.recovery_bundle) {
-                Some(Value::Known(_)) if private.common.findings.may_have(About::Bundle) => {
+                Some(Value::Known(_)) if private.common.findings.has(About::Bundle) => {
                     StoredBundle::Stale
                 }
                 Some(Value::Known(_)) if before.recipients == desired.recipients => {

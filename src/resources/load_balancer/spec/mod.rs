@@ -328,7 +328,6 @@ pub(super) fn applied(model: &LoadBalancerModel) -> Map<String, Json> {
         "lost_hosts": model.lost_hosts.known(),
         "timeouts": recorded_config::timeouts(&model.timeouts),
     }));
-    // Omit these keys when unset, so that the record stays identical to one that an earlier version wrote.
     if let Some(all) = model.additional_virtual_ips.known() {
         let one = |(key, it): (&String, &AdditionalVirtualIpModel)| {
             let it = json!({"address": it.address.known(), "interface": it.interface.known()});

@@ -23,9 +23,6 @@ async fn assumes_nothing_about_drift_without_findings() {
     fields.remove("findings").unwrap();
     *private = serde_json::to_vec(&fields).unwrap().into();
     assert_eq!(are_known(&engine).await, [false; 2]);
-    let error = engine.apply_stale(&machines, &two).await.unwrap_err();
-    assert!(error.contains("the plan did not show"), "{error}");
-
-    engine.apply(&machines, Some(&two)).await.unwrap();
+    engine.apply_stale(&machines, &two).await.unwrap();
     assert!(engine.has_empty_plan(&machines, Some(&two)).await);
 }
