@@ -6,9 +6,9 @@
 //! page as it is.
 
 use std::fmt::Write as _;
+use std::fs;
 use std::path::PathBuf;
 use std::time::{Instant, SystemTime};
-use std::{env, fs};
 
 use harness::engine::Engine;
 use harness::lab::redundancy::Redundancy;

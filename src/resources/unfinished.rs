@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use formats::consumers::Consumers;
 use futures_util::future::BoxFuture;
-use host::messages;
 use tfplugin::api::{Context, Object};
 use tfplugin::diagnostics::Diagnostics;
 
@@ -13,8 +12,7 @@ use super::etcd_backup::EtcdBackup;
 use super::etcd_cluster::{EtcdCluster, consumer_fleet};
 use super::load_balancer::LoadBalancer;
 use super::node_pool::NodePool;
-use crate::drivers::seen;
-use crate::engine::Fleet;
+use crate::drivers::records::read_stored;
 use crate::engine::record::Record;
 use crate::lifecycle::host_resource::records::Records;
 use crate::lifecycle::host_resource::unfinished::{self, Leftover, Parent};
@@ -153,7 +151,7 @@ async fn recorded_creates<R: HostResource>(
     object: &Object<OnHosts<R>>,
 ) -> Vec<UnfinishedCreate> {
     let Ok(Records { fleet, name }) = Records::of(client, object) else { return Vec::new() };
-    let mut stored = all_records(&fleet).await;
+    let mut stored = read_stored(&fleet).await;
     let mut consumers = Consumers::default();
     for record in
         stored.iter().filter(|record| record.name.strip_suffix(".consumers") == Some(&name))
@@ -164,7 +162,7 @@ async fn recorded_creates<R: HostResource>(
     }
     for consumer in consumers.0.values() {
         if let Some(nodes) = consumer_fleet(consumer, client, fleet.failures()) {
-            stored.extend(all_records(&nodes).await);
+            stored.extend(read_stored(&nodes).await);
         }
     }
     let host_keys = R::common(&mut object.private.clone()).host_key_pins.clone();
@@ -173,9 +171,4 @@ async fn recorded_creates<R: HostResource>(
         .filter(|record| !record.complete)
         .map(|record| UnfinishedCreate { record, host_keys: host_keys.clone() })
         .collect()
-}
-
-async fn all_records(fleet: &Fleet) -> Vec<messages::Record> {
-    let answers = fleet.observe(async |_, host| host.records(&[]).await).await;
-    seen(answers).into_values().flatten().collect()
 }

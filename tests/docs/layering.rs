@@ -60,6 +60,19 @@ fn keeps_layers_apart() {
 }
 
 #[test]
+fn leaves_calls_of_hosts_to_drivers() {
+    let calls = [".observe(async", ".observe_some(", ".each(", ".some(", ".one(", ".first(async"];
+    let layers = ["src/resources/", "src/data_sources/", "src/ephemeral/", "src/actions/"];
+    let mut callers = sources();
+    callers.retain(|(path, text)| {
+        layers.iter().any(|layer| path.starts_with(layer))
+            && !path.contains("/tests")
+            && calls.iter().any(|call| code(text).contains(call))
+    });
+    assert_eq!(callers.iter().map(|(path, _)| path).collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
 fn finds_no_circle_among_drivers() {
     let sources = sources();
     let uses = uses_of_modules("drivers", &files_in(&sources, "src/drivers/"));

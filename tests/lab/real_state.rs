@@ -2,8 +2,8 @@
 //!
 //! `RELEASE=last` runs the tests with the last release.
 
+use std::fs;
 use std::time::Duration;
-use std::{env, fs};
 
 use harness::engine::Engine;
 use harness::lab::nodes::pool;

@@ -20,7 +20,7 @@ use planner::name::Name;
 use planner::node_pool::WantedAddons;
 pub use planner::node_pool::eviction::DrainPolicy;
 use planner::node_pool::node::Registration;
-use planner::node_pool::postponement::Postponed;
+use planner::node_pool::postponement::PostponedWrite;
 use planner::node_pool::{
     Desired, Facts, Health, HostSettings, Observed, Refusal, Sandbox, Settings, Step, leave, next,
 };
@@ -113,7 +113,7 @@ pub struct Pool<'a> {
     resumed: BTreeSet<FleetKey>,
     /// The nodes that this run has drained.
     drained: BTreeSet<Name>,
-    postponed: Vec<Postponed>,
+    postponed: Vec<PostponedWrite>,
     /// Result of each host's sandbox test, unless this run has restarted its runtime since.
     sandboxes: BTreeMap<FleetKey, Sandbox>,
 }

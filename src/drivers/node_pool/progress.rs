@@ -8,7 +8,7 @@ use formats::node::APPROVER_LEASE;
 use planner::log::decisive_line;
 use planner::name::Name;
 use planner::node_pool::node::Drainer;
-use planner::node_pool::postponement::{Postponed, Refused, describe, refusal_in_log};
+use planner::node_pool::postponement::{PostponedWrite, Refused, describe, refusal_in_log};
 use planner::node_pool::{Action, Cordon, Files, Health, Observed};
 use tokio::time::Instant;
 
@@ -51,7 +51,7 @@ impl Pool<'_> {
                 cause = refused.cause,
                 "Kubernetes has refused a write"
             );
-            self.postponed.push(Postponed { action, node: node.cloned(), refused });
+            self.postponed.push(PostponedWrite { action, node: node.cloned(), refused });
         }
     }
 
@@ -68,7 +68,7 @@ impl Pool<'_> {
     /// belong to no other one.
     pub(super) fn note_for(&self, key: &FleetKey) -> Vec<String> {
         let is_first = || self.observations.keys().find(|it| !it.is_former()) == Some(key);
-        let is_for_host = |it: &&Postponed| match &it.node {
+        let is_for_host = |it: &&PostponedWrite| match &it.node {
             Some(node) if self.observations.contains_key(node.as_str()) => {
                 node.as_str() == key.as_str()
             }
@@ -95,7 +95,7 @@ impl Pool<'_> {
             (self.observations.get(&key)?, self.cluster.as_ref()?.node(name.as_str()));
         let keeps_running = !seen.facts.is_stopped && seen.restarts < MAX_RESTARTS;
         let is_given_up =
-            |it: &Postponed| it.action == Action::Start && it.node.as_ref() == Some(name);
+            |it: &PostponedWrite| it.action == Action::Start && it.node.as_ref() == Some(name);
         if keeps_running && self.postponed.iter().any(is_given_up) {
             return Some(Health::Unconfirmed);
         }

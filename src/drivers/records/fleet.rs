@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use host::{Host, HostError};
+use host::{Host, HostError, messages};
 use tokio::time::timeout;
 
 use super::{ResourceRecords, resource_records};
-use crate::drivers::{Unrecorded, recorded, seen};
-use crate::engine::record::Record;
+use crate::drivers::{Recorded, Unrecorded, record_name, recorded, seen};
+use crate::engine::record::{Claim, Record};
 use crate::engine::{Answers, Fleet, FleetKey, chain};
 
 /// The time that the other hosts get after the first usable answer.
@@ -19,6 +19,26 @@ const GRACE: Duration = Duration::from_secs(2);
 pub async fn read_all(fleet: &Fleet, keys: &BTreeSet<FleetKey>) -> BTreeMap<FleetKey, Vec<Record>> {
     let read = async |_, host: Host| Ok(resource_records(&host.records(&[]).await?));
     seen(fleet.observe_some(keys, read).await)
+}
+
+/// Reads all records and journals of each host that answers, without parsing them.
+pub async fn read_stored(fleet: &Fleet) -> Vec<messages::Record> {
+    let answers = fleet.observe(async |_, host| host.records(&[]).await).await;
+    seen(answers).into_values().flatten().collect()
+}
+
+/// Returns true if any host answers. A host in `with_record` counts only if it has the resource's record: another machine may have taken
+/// over its address.
+pub async fn is_any_left(fleet: &Fleet, claim: &Claim, with_record: &BTreeSet<String>) -> bool {
+    let unchanged = fleet.first(async |key, host| {
+        let records = host.records(&[&record_name(claim)]).await?;
+        if with_record.contains(key.as_str()) && Recorded::of(&records, claim).record().is_none() {
+            let source = "another machine has its address".into();
+            return Err(HostError::Unreachable { host: host.name().clone(), source });
+        }
+        Ok(())
+    });
+    unchanged.await.is_ok()
 }
 
 /// Reads the current record of the resource with this kind and name from its hosts.

@@ -26,7 +26,9 @@ pub use self::control_plane::ControlPlaneRecord;
 pub(super) use self::current::is_same;
 pub use self::current::{HostRecord, ResourceRecords, differs, is_short, newest};
 pub use self::etcd::EtcdRecord;
-pub use self::fleet::{ask_with_grace, read_all, read_complete, read_current};
+pub use self::fleet::{
+    ask_with_grace, is_any_left, read_all, read_complete, read_current, read_stored,
+};
 pub use self::load_balancer::LoadBalancerRecord;
 pub use self::node_pool::NodePoolRecord;
 pub use self::references::References;

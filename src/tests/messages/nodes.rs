@@ -79,14 +79,14 @@ pub(super) async fn all() -> Vec<String> {
 fn cluster_warnings() -> Vec<Diagnostic> {
     use planner::node_pool::Action;
     use planner::node_pool::objects::Edit;
-    use planner::node_pool::postponement::{Postponed, Refused};
+    use planner::node_pool::postponement::{PostponedWrite, Refused};
 
     use crate::resources::control_plane::previous_ca_warning;
     use crate::resources::node_pool::postponement::{destroy_warning, warning};
 
     let cause = s("admission webhook \"guard.example.test\" denied the request");
     let refused = Refused { write: s("delete the Node object of w1"), cause };
-    let postponed = [Postponed { action: Action::Delete, node: None, refused }];
+    let postponed = [PostponedWrite { action: Action::Delete, node: None, refused }];
     let edits = [
         Edit::KeptCorefile(vec![s("- cache 5"), s("+ cache 30")]),
         Edit::Lost { object: s("ConfigMap kube-proxy"), fields: vec![s("kubeconfig.conf")] },

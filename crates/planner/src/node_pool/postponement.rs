@@ -30,7 +30,7 @@ pub struct Refused {
 
 /// Work that a run has given up.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Postponed {
+pub struct PostponedWrite {
     /// The action that the run does not repeat.
     pub action: Action,
     /// The node. `None` for the cluster-wide objects.
@@ -40,9 +40,9 @@ pub struct Postponed {
 }
 
 /// Returns one line for each cause, with all writes that it has stopped.
-pub fn describe<'a>(all: impl IntoIterator<Item = &'a Postponed>) -> Vec<String> {
+pub fn describe<'a>(all: impl IntoIterator<Item = &'a PostponedWrite>) -> Vec<String> {
     let mut by_cause: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for Postponed { refused, .. } in all {
+    for PostponedWrite { refused, .. } in all {
         let writes = by_cause.entry(refused.cause.trim_end_matches('.')).or_default();
         if !writes.contains(&refused.write.as_str()) {
             writes.push(&refused.write);

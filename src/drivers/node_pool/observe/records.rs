@@ -5,14 +5,13 @@ use planner::host::Owner;
 
 use crate::drivers::node_pool::{KIND, RunConfig};
 use crate::drivers::{OwnedResource, Recorded, record_name};
+use crate::engine::Fleet;
 use crate::engine::record::Record;
 
-/// Returns the readable records of all pools on a host.
-///
-/// # Errors
-/// The host does not answer.
-pub async fn pool_records(host: &Host) -> Result<Vec<Record>, HostError> {
-    Ok(of_pools(&host.records(&[]).await?).map(|it| it.1).collect())
+/// Returns the readable records of all pools on the first host that answers.
+pub async fn pool_records(fleet: &Fleet) -> Vec<Record> {
+    let stored = fleet.first(async |_, host| host.records(&[]).await).await.unwrap_or_default();
+    of_pools(&stored).map(|it| it.1).collect()
 }
 
 /// Reads the records from which [`owner`] decides.

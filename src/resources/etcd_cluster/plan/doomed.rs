@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host::{HostError, Target};
+use host::Target;
 use tfplugin::model::Typed as _;
 use tokio::time::timeout;
 
 use super::replacement;
 use crate::drivers::etcd::RunConfig;
-use crate::drivers::{Recorded, record_name};
+use crate::drivers::records::is_any_left;
 use crate::engine::FleetKey;
 use crate::lifecycle::fleet::fleet;
 use crate::lifecycle::host_resource::instances::{doomed_machines, leaving_machines};
@@ -67,17 +67,7 @@ impl Doomed {
         let mut targets = targets.clone();
         targets.retain(|key, _| self.seen.contains(key.as_str()));
         let hosts = fleet(client, targets, &run_config.own);
-        let claim = &run_config.own.claim;
-        let unchanged = hosts.first(async |key, host| {
-            let records = host.records(&[&record_name(claim)]).await?;
-            if self.with_data.contains(key.as_str())
-                && Recorded::of(&records, claim).record().is_none()
-            {
-                let source = "another machine has its address".into();
-                return Err(HostError::Unreachable { host: host.name().clone(), source });
-            }
-            Ok(())
-        });
-        !matches!(timeout(LOOKUP_TIMEOUT, unchanged).await, Ok(Ok(())))
+        let is_any_left = is_any_left(&hosts, &run_config.own.claim, &self.with_data);
+        !timeout(LOOKUP_TIMEOUT, is_any_left).await.unwrap_or(false)
     }
 }

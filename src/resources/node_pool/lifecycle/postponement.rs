@@ -2,25 +2,25 @@
 
 use std::collections::BTreeSet;
 
-use planner::node_pool::postponement::{Postponed, describe};
+use planner::node_pool::postponement::{PostponedWrite, describe};
 use planner::node_pool::{Action, Observed};
 use tfplugin::diagnostics::Diagnostic;
 
 /// Returns the warning of an apply that has postponed work.
-pub(crate) fn warning(postponed: &[Postponed]) -> Option<Diagnostic> {
+pub(crate) fn warning(postponed: &[PostponedWrite]) -> Option<Diagnostic> {
     let hint = "The rest of the apply is done, but a node that awaits a drain keeps its settings. Repair the webhook, or let the policy accept these writes. Then apply again.";
     let summary = "Kubernetes has refused writes of the node pool";
     Some(Diagnostic::warning(summary, lines(postponed)?).hint(hint))
 }
 
 /// Returns the warning of a destroy that has left objects in the cluster.
-pub(crate) fn destroy_warning(postponed: &[Postponed]) -> Option<Diagnostic> {
+pub(crate) fn destroy_warning(postponed: &[PostponedWrite]) -> Option<Diagnostic> {
     let hint = "If the cluster stays, delete these Node objects with `kubectl delete node`. Another pool takes over an add-on once you remove the annotation `terraform-ha.io/pool` from its objects.";
     let summary = "Objects of the node pool remain in the cluster";
     Some(Diagnostic::warning(summary, lines(postponed)?).hint(hint))
 }
 
-fn lines(postponed: &[Postponed]) -> Option<String> {
+fn lines(postponed: &[PostponedWrite]) -> Option<String> {
     (!postponed.is_empty()).then(|| describe(postponed).join("\n"))
 }
 

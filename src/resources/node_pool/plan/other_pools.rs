@@ -67,8 +67,7 @@ async fn owners(
     let found = join_all(added.map(async |(key, target)| {
         let fleet =
             Fleet::new(Arc::clone(&client.hosts), [(FleetKey::from(&key), target)].into(), KIND);
-        let records = timeout(LIMIT, fleet.first(async |_, host| pool_records(&host).await)).await;
-        (key, records.ok().and_then(Result::ok).unwrap_or_default())
+        (key, timeout(LIMIT, pool_records(&fleet)).await.unwrap_or_default())
     }));
     let is_ours = |it: &Record| prior.is_some_and(|prior| prior.id.known() == Some(&it.id));
     let found = found.await;

@@ -5,7 +5,7 @@ pub mod sysctl;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::postponement::Postponed;
+use super::postponement::PostponedWrite;
 use super::{Action, Obstacle};
 use crate::control_plane::Version;
 use crate::host::{MachineId, Owner};
@@ -34,7 +34,7 @@ pub struct Observed {
     /// State of the cluster, or `None` if no API server answered.
     pub cluster: Option<Cluster>,
     /// The work that this run has given up, because Kubernetes has refused a write.
-    pub postponed: Vec<Postponed>,
+    pub postponed: Vec<PostponedWrite>,
 }
 
 /// Observed state of a host that answered.
