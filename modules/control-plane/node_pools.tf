@@ -83,14 +83,23 @@ locals {
   host_fields = ["address", "port", "user", "connection", "host_key", "transport", "root", "instance_id", "zone"]
   empty_node  = { for key in concat(local.host_fields, ["labels", "taints", "provider_id"]) : key => null }
 
+  # Each `merge` stands outside of the loop that indexes it. Inside, it would run for every node.
+  pool_addresses = {
+    for pool in local.pool_names : pool => merge({ for name, node in local.pool_entries[pool].nodes : name => null }, var.addresses)
+  }
+
+  complete_nodes = {
+    for pool in local.pool_names : pool => { for name, node in local.pool_entries[pool].nodes : name => merge(local.empty_node, node) }
+  }
+
   pool_nodes = {
-    for pool in local.pool_names : pool => {
-      for name, node in local.pool_entries[pool].nodes : name => {
-        host        = { for key in local.host_fields : key => merge(local.empty_node, node)[key] }
-        address     = merge({ (name) = null }, var.addresses)[name]
-        labels      = merge(local.empty_node, node).labels
-        taints      = merge(local.empty_node, node).taints
-        provider_id = merge(local.empty_node, node).provider_id
+    for pool, nodes in local.complete_nodes : pool => {
+      for name, node in nodes : name => {
+        host        = { for key in local.host_fields : key => node[key] }
+        address     = local.pool_addresses[pool][name]
+        labels      = node.labels
+        taints      = node.taints
+        provider_id = node.provider_id
       }
     }
   }
