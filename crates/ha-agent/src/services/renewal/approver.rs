@@ -1,25 +1,22 @@
 //! Approver of kubelet serving certificates, for which Kubernetes has no built-in controller (ADR 0024).
 #![expect(clippy::disallowed_methods, reason = "measures for how long a Lease has not changed")]
 
-use std::collections::BTreeSet;
 use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use clients::kubernetes::{Api, CallError, Credentials, ListParams, Request, lease_key};
-use formats::kubernetes::Collection;
+use clients::kubernetes::{Api, CallError, Credentials, Request, lease_key};
 use formats::node::APPROVER_LEASE;
 use formats::renewal::Approver;
-use k8s_openapi::api::certificates::v1::CertificateSigningRequest as SigningRequest;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube_core::ResourceExt as _;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::serving_request::{Claims, Reserved, check, names_in};
+use super::approvals::{Approvals, pending};
+use super::serving_request::{Reserved, names_in};
 use crate::error::chain;
 use crate::host::files::path_handle::{HostPath, Root};
 use crate::host::log::log;
@@ -42,8 +39,7 @@ struct State<'a> {
     lease_version: String,
     /// The local time at which that version was first seen. Expiry is therefore independent of other hosts' clocks.
     lease_changed: Instant,
-    /// Log lines already written about pending requests, so that each is logged once.
-    pending: BTreeSet<String>,
+    approvals: Approvals,
     spreader: Spreader,
     /// The failures of `spreader`.
     spread_failure: Logged,
@@ -56,7 +52,7 @@ pub(super) async fn run(root: &Root, settings: &Approver) {
         settings,
         lease_version: String::new(),
         lease_changed: Instant::now(),
-        pending: BTreeSet::new(),
+        approvals: Approvals::default(),
         spreader: Spreader::default(),
         spread_failure: Logged::default(),
     };
@@ -134,40 +130,11 @@ impl State<'_> {
         }
     }
 
-    /// Approves the valid requests. The others stay pending: the node may report the address later, or an administrator may approve
-    /// them.
     async fn approve(&mut self, api: &Api) -> Result<(), Box<dyn Error>> {
-        let collection = Collection::all::<SigningRequest>();
-        let mut requests: Vec<SigningRequest> =
-            api.list(&collection, "spec.signerName=kubernetes.io/kubelet-serving").await?;
-        requests.retain(|it| it.status.as_ref().is_none_or(|it| it.conditions.is_none()));
-        if requests.is_empty() {
-            return Ok(());
-        }
-        let nodes =
-            api.list_with(&Collection::all::<Node>(), ListParams::default(), Claims::of).await?;
-        let reserved = reserved(api, self.root, self.settings).await?;
-
-        let logged = std::mem::take(&mut self.pending);
-        for request in requests {
-            let name = request.name_any();
-            let user = request.spec.username.as_deref().unwrap_or_default();
-            if let Err(why) = check(&request, &nodes, &reserved) {
-                let line =
-                    format!("certificate request {name:?} of {user:?} is not approved: {why}");
-                if !logged.contains(&line) {
-                    log(&line);
-                }
-                self.pending.insert(line);
-                continue;
-            }
-            let change = json!({
-                "metadata": { "resourceVersion": request.metadata.resource_version },
-                "status": { "conditions": [{ "type": "Approved", "status": "True", "reason": "NodeVerified" }] },
-            });
-            let key = collection.clone().object(&name);
-            api.request(Request::PatchSubresource("approval", &change), &key).await?;
-            log(&format!("approved certificate request {name} of {user:?}"));
+        let requests = pending(api).await?;
+        if !requests.is_empty() {
+            let reserved = reserved(api, self.root, self.settings).await?;
+            self.approvals.approve(api, &requests, &reserved).await?;
         }
         Ok(())
     }

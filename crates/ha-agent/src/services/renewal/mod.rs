@@ -1,6 +1,7 @@
 //! The service that renews certificates between applies (ADR 0023). The programs that use them reread the files, so nothing restarts.
 #![expect(clippy::disallowed_methods, reason = "connects to members of etcd")]
 
+mod approvals;
 mod approver;
 mod serving_request;
 

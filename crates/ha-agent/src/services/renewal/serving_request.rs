@@ -44,6 +44,11 @@ impl Claims {
                 .collect(),
         }
     }
+
+    /// Returns true if the node may ask for the addresses that it reports, which no other node may report too.
+    pub(super) fn depends_on_others(&self) -> bool {
+        self.address_label.is_none() || self.has_cloud_addresses
+    }
 }
 
 /// The names and addresses by which clients identify the control plane.
@@ -109,19 +114,27 @@ fn requested(pem: &[u8], user: &str) -> Option<Vec<String>> {
     }
 }
 
-/// Checks a `CertificateSigningRequest`. The error is the reason why it must not be approved.
+fn is_plain(text: &str) -> bool {
+    text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.:".contains(&it))
+}
+
+/// Returns the name of the node that has made a request, or `None` if the user is no node.
+pub(super) fn requesting_node(request: &SigningRequest) -> Option<&str> {
+    let is_in_node_group = request.spec.groups.iter().flatten().any(|it| it == "system:nodes");
+    let name = request.spec.username.as_deref()?.strip_prefix("system:node:")?;
+    // The name becomes part of a URL.
+    (is_in_node_group && !name.is_empty() && is_plain(name)).then_some(name)
+}
+
+/// Checks a `CertificateSigningRequest`. The error is the reason why it must not be approved. More `nodes` can only add reasons.
 pub(super) fn check(
     request: &SigningRequest,
     nodes: &[Claims],
     reserved: &Reserved,
 ) -> Result<(), String> {
-    let is_plain =
-        |text: &str| text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.:".contains(&it));
     let spec = &request.spec;
     let user = spec.username.as_deref().unwrap_or_default();
-    let is_in_node_group = spec.groups.iter().flatten().any(|it| it == "system:nodes");
-    let name = user.strip_prefix("system:node:").filter(|_| is_in_node_group);
-    let name = name.ok_or("the requesting user is not a node")?;
+    let name = requesting_node(request).ok_or("the requesting user is not a node")?;
     let (own, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|it| it.name == name);
     let own = own.first().ok_or("the requesting node is not registered")?;
     // The request's name becomes part of a URL.
@@ -163,7 +176,7 @@ pub(super) fn check(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use base64::Engine as _;
     use base64::prelude::BASE64_STANDARD;
     use rcgen::{CertificateParams, DnType, KeyPair};
@@ -183,7 +196,7 @@ mod tests {
         super::check(&serde_json::from_value(request.clone()).unwrap(), &nodes, reserved)
     }
 
-    fn request(node: &str, name: &str) -> Value {
+    pub(crate) fn request(node: &str, name: &str) -> Value {
         let mut params = CertificateParams::new([node.to_owned(), name.to_owned()]).unwrap();
         let user = format!("system:node:{node}");
         params.distinguished_name.push(DnType::CommonName, &user);
