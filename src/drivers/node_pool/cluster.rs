@@ -8,7 +8,7 @@ use clients::kubernetes::Request;
 use formats::kubernetes::ObjectKey;
 use futures_util::future::try_join_all;
 use host::HostError;
-use planner::kubernetes::{ConfigMap, all_nodes};
+use planner::kubernetes::ConfigMap;
 use planner::node_pool::node::{Drainer, Node, Registration};
 use planner::node_pool::objects::ca_users::CaCopies;
 use planner::node_pool::objects::{self, Change, Edit, Object};
@@ -19,6 +19,7 @@ use planner::node_pool::{
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use super::node_objects::PoolNodes;
 use super::writes::{WriteError, Written, delete, refusal, send, update_node, write};
 use super::{HostObservation, RunConfig};
 use crate::drivers::control_plane::Session;
@@ -28,19 +29,29 @@ use crate::engine::FleetKey;
 #[derive(Debug)]
 pub(super) struct ClusterView {
     pub(super) settings: ClusterSettings,
-    /// All Node objects, sorted by name.
+    /// The Node objects of [`PoolNodes`], sorted by name.
     pub(super) nodes: Vec<Node>,
+    node_count: usize,
     pub(super) changes: Vec<(Object, Change)>,
 }
 
 impl ClusterView {
-    pub(super) async fn observe(config: &RunConfig, leaves: bool) -> Result<Self, HostError> {
+    pub(super) async fn observe(
+        config: &RunConfig,
+        layouts: &BTreeMap<FleetKey, HostSettings>,
+        leaves: bool,
+    ) -> Result<Self, HostError> {
         let session = &config.session;
         let settings = if leaves { session.settings().await?.0 } else { settings(session).await? };
-        let (mut nodes, changes) =
-            tokio::try_join!(nodes(session), object_changes(config, &settings, leaves))?;
-        nodes.sort_unstable_by(|a, b| a.name().cmp(b.name()));
-        Ok(Self { settings, nodes, changes })
+        let pools = config.former_names.iter().chain([&config.registration.pool]);
+        let pools: Vec<&str> = pools.map(String::as_str).collect();
+        let listed = config.registration.nodes.keys().chain(&config.undeleted).map(String::as_str);
+        let names = layouts.values().map(|it| it.name.as_str()).chain(listed).collect();
+        let (PoolNodes { nodes, count }, changes) = tokio::try_join!(
+            PoolNodes::read(session, &pools, names),
+            object_changes(config, &settings, leaves)
+        )?;
+        Ok(Self { settings, nodes, node_count: count, changes })
     }
 
     pub(super) fn node(&self, name: &str) -> &Node {
@@ -91,7 +102,7 @@ impl ClusterView {
         Cluster {
             version: self.settings.version,
             emulated: self.settings.emulated,
-            free_ranges: self.settings.max_nodes().saturating_sub(self.nodes.len()),
+            free_ranges: self.settings.max_nodes().saturating_sub(self.node_count),
             objects: if is_done { Progress::Done } else { Progress::Pending },
             nodes: self
                 .nodes
@@ -115,14 +126,6 @@ pub(super) async fn settings(session: &Session) -> Result<ClusterSettings, HostE
     let (settings, approves) = session.settings().await?;
     let reason = "the control plane has `certificates.auto_renew = false`, but its renewal service is needed to approve kubelet certificates. Set it to true";
     if approves { Ok(settings) } else { Err(session.failed("accept nodes", reason.to_owned())) }
-}
-
-/// Lists all Node objects of the cluster.
-///
-/// # Errors
-/// No API server answers.
-pub async fn nodes(session: &Session) -> Result<Vec<Node>, HostError> {
-    session.list(&all_nodes(), "").await
 }
 
 pub(super) async fn node(session: &Session, name: &str) -> Result<Node, HostError> {

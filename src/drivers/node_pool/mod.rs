@@ -4,6 +4,7 @@ mod backlog;
 mod checks;
 mod cluster;
 mod join;
+mod node_objects;
 mod observe;
 mod perform;
 mod progress;
@@ -29,8 +30,10 @@ pub(super) use self::checks::health::check;
 pub use self::checks::network;
 pub use self::checks::sandbox::missing_image_warning;
 use self::cluster::ClusterView;
-pub use self::cluster::{ca_copies, edits, nodes};
+pub use self::cluster::{ca_copies, edits};
 pub use self::join::{JoinCredentials, create_join_token};
+pub(super) use self::node_objects::named_nodes;
+pub use self::node_objects::{nodes, nodes_of_pools};
 pub use self::observe::HostObservation;
 pub use self::observe::records::pool_records;
 pub(super) use self::perform::drain::{drain, uncordon, verified_cordon};
@@ -223,7 +226,7 @@ impl World for Pool<'_> {
     type Refusal = Refusal;
 
     async fn observe(&mut self) -> Result<Observed, HostError> {
-        let cluster = ClusterView::observe(&self.config, self.leaves).await;
+        let cluster = ClusterView::observe(&self.config, &self.layouts, self.leaves).await;
         self.cluster = if self.leaves { cluster.ok() } else { Some(cluster?) };
         self.observe_hosts().await;
         if self.config.own.resumes(self.observations.values().filter_map(|it| it.marker.as_ref())) {
@@ -286,7 +289,7 @@ pub async fn read(
     layouts: &BTreeMap<FleetKey, HostSettings>,
     config: &RunConfig,
 ) -> Result<Report, HostError> {
-    let cluster = ClusterView::observe(config, false).await?;
+    let cluster = ClusterView::observe(config, layouts, false).await?;
     let answers = fleet.observe(async |key, host| {
         observe::observe(&host, &layouts[&key], config, Some(&cluster)).await
     });

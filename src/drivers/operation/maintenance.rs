@@ -22,6 +22,7 @@ use super::nodes::Nodes;
 use super::view::View;
 use super::{Cluster, units};
 use crate::drivers::journal::Journal;
+use crate::drivers::node_pool::KUBELET;
 use crate::drivers::ownership::MAINTENANCE;
 use crate::drivers::{marks, split_answers};
 use crate::engine::record::Claim;
@@ -86,6 +87,7 @@ struct HostObservation {
     /// The first enabled unit that does not run.
     stopped: Option<String>,
     is_suspended: bool,
+    has_kubelet: bool,
     boot_id: String,
     machine_id: String,
     /// The enabled units of the host, in the order in which they are stopped.
@@ -188,7 +190,7 @@ impl Request {
         host: &Locked,
     ) -> Result<HostObservation, HostError> {
         let of_layers = cluster.parts_on(key).into_iter().flat_map(Part::units);
-        let units = of_layers.chain([UNIT.to_owned()]).collect();
+        let units = of_layers.chain([UNIT, KUBELET].map(str::to_owned)).collect();
         let reply = host.facts(FactsRequest { units, ..FactsRequest::default() }).await?;
         let phase = match Note::of(&host.records(&[&Note::name(&claim())]).await?, &claim()) {
             _ if reply
@@ -207,11 +209,14 @@ impl Request {
             Some(Note::None | Note::Done { .. }) => Phase::Pending,
             _ => Phase::Begun,
         };
-        let enabled: Vec<_> = reply.units.iter().filter(|unit| units::is_enabled(unit)).collect();
+        let (kubelet, mut enabled): (Vec<_>, Vec<_>) =
+            reply.units.iter().partition(|unit| unit.name == KUBELET);
+        enabled.retain(|unit| units::is_enabled(unit));
         Ok(HostObservation {
             phase,
             stopped: enabled.iter().find(|it| !units::is_running(it)).map(|it| it.name.clone()),
             is_suspended: marks::read(host).await?.own.is_some(),
+            has_kubelet: kubelet.iter().any(|unit| unit.load == "loaded"),
             boot_id: reply.boot_id.clone(),
             machine_id: reply.machine_id.clone(),
             units: enabled.iter().map(|unit| unit.name.clone()).collect(),
@@ -313,7 +318,9 @@ impl World for Maintenance<'_> {
             .await;
         let (observations, unreachable) = split_answers(answers);
         self.observations = by_spelling(observations);
-        self.nodes = Nodes::list(cluster).await;
+        let nodes = self.observations.iter().filter(|(_, seen)| seen.has_kubelet);
+        let machines = nodes.map(|(key, seen)| (seen.machine_id.as_str(), key.as_str())).collect();
+        self.nodes = self.nodes.read_again(cluster, &machines, BTreeSet::new()).await;
         let trouble = if unreachable.is_empty() {
             self.trouble().await
         } else {

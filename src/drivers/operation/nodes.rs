@@ -1,21 +1,23 @@
 //! The Kubernetes nodes of a cluster, for the operations that drain them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use host::HostError;
+use planner::kubernetes::all_nodes;
 use planner::node_pool::Cordon;
 use planner::node_pool::eviction::DrainPolicy;
 use planner::node_pool::node::{Drainer, Node};
 
 use super::Cluster;
 use crate::drivers::control_plane::Session;
-use crate::drivers::node_pool::{drain, nodes, uncordon, verified_cordon};
+use crate::drivers::node_pool::{drain, named_nodes, nodes, uncordon, verified_cordon};
 use crate::engine::Run;
 
 /// Minimum time for which a refused uncordon is repeated. A resumption has no drain timeout.
 const MIN_UNCORDON_LIMIT: Duration = Duration::from_mins(1);
 
-/// The Node objects of all control planes whose API answers.
+/// The Node objects that an operation is about, from all control planes whose API answers.
 #[derive(Debug, Default)]
 pub(super) struct Nodes(Vec<Api>);
 
@@ -33,15 +35,38 @@ pub(super) struct FoundNode<'a> {
 }
 
 impl Nodes {
-    /// Lists the nodes. The sessions are new, because the API servers of earlier ones may be gone.
-    pub(super) async fn list(cluster: &Cluster) -> Self {
-        let mut apis = Vec::new();
-        for session in cluster.sessions().await {
-            if let Ok(nodes) = nodes(&session).await {
-                apis.push(Api { session, nodes });
-            }
+    /// Reads the nodes on `machines`, and those with these `names`. `machines` has the key of each host with a kubelet, by its machine
+    /// ID. A node usually has the name of its host, or the name that `self` knows. Only otherwise are all nodes listed.
+    ///
+    /// The sessions are new, because the API servers of earlier ones may be gone.
+    pub(super) async fn read_again(
+        &self,
+        cluster: &Cluster,
+        machines: &BTreeMap<&str, &str>,
+        names: BTreeSet<&str>,
+    ) -> Self {
+        let mut wanted: BTreeSet<&str> = names.into_iter().collect();
+        for (id, key) in machines {
+            wanted.insert(self.on_machine(id).map_or(*key, |found| found.node.name()));
         }
-        Self(apis)
+        let mut read = Self::default();
+        for session in cluster.sessions().await {
+            let nodes = if wanted.is_empty() {
+                // Only an answer shows that the API works.
+                session.first_page(&all_nodes(), 1).await.map(|(nodes, _)| nodes)
+            } else {
+                named_nodes(&session, &wanted).await
+            };
+            read.0.extend(nodes.ok().map(|nodes| Api { session, nodes }));
+        }
+        if machines.keys().all(|id| read.on_machine(id).is_some()) {
+            return read;
+        }
+        let mut listed = Self::default();
+        for Api { session, .. } in read.0 {
+            listed.0.extend(nodes(&session).await.ok().map(|nodes| Api { session, nodes }));
+        }
+        listed
     }
 
     pub(super) fn has_api(&self) -> bool {

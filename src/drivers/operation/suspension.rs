@@ -271,6 +271,21 @@ impl<'a> Suspension<'a> {
     }
 }
 
+impl Suspension<'_> {
+    async fn read_nodes(&self, hosts: &BTreeMap<String, SeenHost>) -> Nodes {
+        let nodes = hosts.iter().filter(|(_, seen)| seen.is_node);
+        let machines: BTreeMap<_, _> =
+            nodes.map(|(key, seen)| (seen.machine_id.as_str(), key.as_str())).collect();
+        let names: BTreeSet<_> = self.hosts.iter().filter_map(|it| it.node.as_deref()).collect();
+        let none = Nodes::default();
+        if machines.is_empty() && names.is_empty() {
+            return none;
+        }
+        let known = self.latest.as_ref().map_or(&none, |latest| &latest.nodes);
+        known.read_again(self.cluster, &machines, names).await
+    }
+}
+
 impl Latest {
     fn node(&self, departure: &Departure) -> Option<FoundNode<'_>> {
         match self.hosts.get(&departure.host) {
@@ -304,9 +319,7 @@ impl World for Suspension<'_> {
                 host.keep_returning(cluster, key, &view, &others);
             }
         }
-        let has_nodes = hosts.values().any(|seen| seen.is_node)
-            || self.hosts.iter().any(|it| it.node.is_some());
-        let nodes = if has_nodes { Nodes::list(cluster).await } else { Nodes::default() };
+        let nodes = self.read_nodes(&hosts).await;
         let latest = Latest { view, nodes, hosts };
         let mut described = Vec::new();
         for departure in &self.hosts {

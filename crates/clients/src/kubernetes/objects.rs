@@ -146,6 +146,26 @@ impl Api {
         }
     }
 
+    /// Lists the first objects of a collection. Also returns the number of all objects, unless the server does not tell it.
+    ///
+    /// # Errors
+    /// The server rejects the request or does not respond.
+    pub async fn first_page<T: Clone + DeserializeOwned>(
+        &self,
+        collection: &Collection,
+        size: usize,
+    ) -> Result<(Vec<T>, Option<usize>), CallError> {
+        let size = u32::try_from(size).unwrap_or(PAGE_SIZE).min(PAGE_SIZE);
+        let request = collection.requests().list(&ListParams::default().limit(size));
+        let ObjectList { items, metadata, .. } = self.send(request).await?.parse()?;
+        let remaining = match metadata.continue_.filter(|it| !it.is_empty()) {
+            Some(_) => metadata.remaining_item_count.and_then(|it| usize::try_from(it).ok()),
+            None => Some(0),
+        };
+        let count = remaining.map(|it| it + items.len());
+        Ok((items, count))
+    }
+
     /// Reads an object, and a recent resource version for [`Self::until_changed`]. The object's own version may be too old for a watch.
     ///
     /// # Errors

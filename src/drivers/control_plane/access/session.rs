@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clients::kubernetes::{Api, CallError, Credentials, Request};
+use clients::kubernetes::{Api, CallError, Credentials, ListParams, Request};
 use formats::kubernetes::{Collection, ObjectKey};
 use host::{HostError, HostName};
 use planner::control_plane::{Version, parse_minor};
@@ -116,6 +116,29 @@ impl Session {
         selector: &str,
     ) -> Result<Vec<T>, HostError> {
         self.call(|api| async move { api.list(collection, selector).await })
+            .await
+            .map_err(|it| self.explain(it))
+    }
+
+    /// Lists the objects that match a label selector.
+    pub(crate) async fn list_labelled<T: Clone + DeserializeOwned>(
+        &self,
+        collection: &Collection,
+        selector: &str,
+    ) -> Result<Vec<T>, HostError> {
+        let selection = || ListParams::default().labels(selector);
+        self.call(|api| async move { api.list_with(collection, selection(), |it| it).await })
+            .await
+            .map_err(|it| self.explain(it))
+    }
+
+    /// Calls [`Api::first_page`].
+    pub(crate) async fn first_page<T: Clone + DeserializeOwned>(
+        &self,
+        collection: &Collection,
+        size: usize,
+    ) -> Result<(Vec<T>, Option<usize>), HostError> {
+        self.call(|api| async move { api.first_page(collection, size).await })
             .await
             .map_err(|it| self.explain(it))
     }

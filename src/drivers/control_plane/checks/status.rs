@@ -53,26 +53,26 @@ pub async fn previous_ca_users(fleet: &Fleet, access: &Access) -> Option<Vec<Str
     let trusted = &issuers(&access.ca);
     trusted.get(1)?;
     let credentials = &credentials(fleet, access).await?;
+    // Only the first API server that answers a small request gets the large ones.
     let asked = fleet.first(async |key, host| {
-        let users = async {
+        let answer = async {
             let at = access.nodes.get(&key)?;
             let stream = host.forward(&at.to_string()).await.ok()?;
             let api = Api::open(stream, at.ip(), credentials).await.ok()?;
-            let (collection, selector) = CaCopies::selection();
-            let copies = CaCopies {
-                kube_proxy: api.get(&ConfigMap::of_kube_proxy()).await.ok()?,
-                roots: api.list(&collection, selector).await.ok()?,
-            };
-            let nodes = api.list(&all_nodes(), "").await.ok()?;
-            let pods = api.list(&all_pods(), "status.phase=Running").await.ok()?;
-            Some(copies.users(trusted, &nodes, &pods))
+            let kube_proxy = api.get(&ConfigMap::of_kube_proxy()).await.ok()?;
+            Some((api, kube_proxy))
         };
-        users.await.ok_or_else(|| HostError::Unreachable {
+        answer.await.ok_or_else(|| HostError::Unreachable {
             host: host.name().clone(),
             source: "its API server gave no answer".into(),
         })
     });
-    asked.await.ok()
+    let (api, kube_proxy) = asked.await.ok()?;
+    let (collection, selector) = CaCopies::selection();
+    let copies = CaCopies { kube_proxy, roots: api.list(&collection, selector).await.ok()? };
+    let nodes = api.list(&all_nodes(), "").await.ok()?;
+    let pods = api.list(&all_pods(), "status.phase=Running").await.ok()?;
+    Some(copies.users(trusted, &nodes, &pods))
 }
 
 #[cfg(test)]

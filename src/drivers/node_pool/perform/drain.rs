@@ -97,11 +97,11 @@ pub(super) async fn evict(
     left.retain(must_leave);
 
     let settled_by = Instant::now() + SERVICE_UPDATES_TIMEOUT.min(policy.timeout);
-    let dead = nodes(session).await?.iter().filter(|it| !it.is_alive()).count();
+    let mut dead = None;
     while !left.is_empty()
         && Instant::now() < settled_by
         && !run.cancelled.is_cancelled()
-        && !service_updates_work(session, name, dead).await?
+        && !service_updates_work(session, name, &mut dead).await?
     {
         sleep(POLL_INTERVAL / 4).await;
     }
@@ -143,11 +143,15 @@ pub(crate) async fn pods_on(session: &Session, name: &str) -> Result<Vec<Pod>, H
 async fn service_updates_work(
     session: &Session,
     cordoned: &str,
-    dead: usize,
+    dead: &mut Option<usize>,
 ) -> Result<bool, HostError> {
     let node = node(session, cordoned).await?;
     let proxy = session.get::<DaemonSet>(&DaemonSet::of_kube_proxy()).await?.unwrap_or_default();
-    Ok(node.has_taint("node.kubernetes.io/unschedulable") && proxy.is_rolled_out(dead))
+    // Counting takes the list of all nodes, so it is done only if a pod is unavailable, and only once.
+    if dead.is_none() && !proxy.is_rolled_out(0) {
+        *dead = Some(nodes(session).await?.iter().filter(|it| !it.is_alive()).count());
+    }
+    Ok(node.has_taint("node.kubernetes.io/unschedulable") && proxy.is_rolled_out(dead.unwrap_or(0)))
 }
 
 /// Evicts or deletes a pod, unless another pod has taken its name.

@@ -18,7 +18,7 @@ use crate::drivers::control_plane::Session;
 use crate::drivers::health::reach_api;
 use crate::drivers::launches;
 use crate::drivers::node_pool::backlog::{NodeWriter, Skipped};
-use crate::drivers::node_pool::cluster::nodes;
+use crate::drivers::node_pool::nodes;
 use crate::drivers::node_pool::observe::launch::{SERVICES, described_endpoint};
 use crate::drivers::node_pool::writes::{Written, refusal, write};
 use crate::drivers::node_pool::{HostObservation, KUBELET, Pool, RUNTIME, RunConfig};

@@ -119,7 +119,8 @@ async fn check_name(
 ) -> Option<Diagnostic> {
     let (prior, name) = prior.zip(planned.name.known()).filter(|it| it.0.name != planned.name)?;
     let session = session(&planned.control_plane, client).ok()?;
-    let all = timeout(LIMIT, node_pool::nodes(&session)).await.ok()?.ok()?;
+    let all =
+        timeout(LIMIT, node_pool::nodes_of_pools(&session, &[name.as_str()])).await.ok()?.ok()?;
     let is_listed = |key: &str| nodes(prior).chain(nodes(planned)).any(|it| it.0 == key);
     let other = all.iter().find(|it| it.pool() == Some(name) && !is_listed(it.name()))?;
     let why = format!(

@@ -21,6 +21,8 @@ pub(super) struct Objects {
     pub(super) all: BTreeMap<String, Json>,
     /// Returns true for the writes that an admission webhook refuses.
     pub(super) webhook: Option<fn(&Self, &Received) -> bool>,
+    /// The number of Node objects in all lists so far.
+    pub(super) listed_nodes: usize,
     /// The latest resource version.
     version: u64,
 }
@@ -30,6 +32,27 @@ impl Objects {
     pub(super) fn list(&self, collection: &str) -> Vec<Json> {
         let members = self.all.iter().filter(|it| it.0.starts_with(collection));
         members.map(|it| it.1.clone()).collect()
+    }
+
+    /// Returns a page of the Node objects. The only label selector that it knows is `KEY in (POOL,…)`.
+    fn page_of_nodes(&mut self, query: &str) -> Json {
+        let parameter = |name| query.split('&').find_map(|it| it.strip_prefix(name));
+        let number = |name| parameter(name).and_then(|it| it.parse::<usize>().ok());
+        let mut nodes = self.list(NODES);
+        if let Some((_, pools)) = parameter("labelSelector=").and_then(|it| it.split_once("%28")) {
+            let pools: Vec<_> = pools.trim_end_matches("%29").split("%2C").collect();
+            nodes.retain(|node| {
+                let pool = &node["metadata"]["labels"]["node-restriction.kubernetes.io/ha-pool"];
+                pool.as_str().is_some_and(|it| pools.contains(&it))
+            });
+        }
+        let start = number("continue=").unwrap_or(0);
+        let end = nodes.len().min(start + number("limit=").unwrap_or(nodes.len()));
+        self.listed_nodes += end - start;
+        let rest = (end < nodes.len()).then(
+            || json!({ "continue": end.to_string(), "remainingItemCount": nodes.len() - end }),
+        );
+        json!({ "metadata": rest.unwrap_or_else(|| json!({})), "items": nodes[start..end] })
     }
 
     /// Applies a merge patch, and creates the object if it does not exist. A change gives the object a new resource version.
@@ -54,7 +77,7 @@ impl Objects {
         let conflict = (409, json!({ "message": "the object exists or has changed" }));
         match (method.as_str(), path, self.all.get(path).cloned()) {
             ("GET", "/readyz", _) => (200, Json::Null),
-            ("GET", NODES, _) => (200, json!({ "items": self.list(NODES) })),
+            ("GET", NODES, _) => (200, self.page_of_nodes(query)),
             ("GET", "/api/v1/pods", _) => {
                 // A pod has the name of its node.
                 let node = query.split('&').find_map(|it| it.split_once("spec.nodeName%3D"));

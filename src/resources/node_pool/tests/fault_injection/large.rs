@@ -1,9 +1,10 @@
-//! Tests of pools that are too large to store the list of nodes on every host.
+//! Tests of pools that are too large to store the list of nodes on every host, and of small pools in a large cluster.
 
 use serde_json::{Map, Value as Json, json};
 use testkit::hosts::FakeHost;
 
-use super::{HOSTS, machines_at, new_engine, spec};
+use super::api::NODES;
+use super::{HOSTS, machines_at, new_engine, new_machines, spec, unchanged};
 
 const RECORD: &str = "node_pool-workers";
 
@@ -49,4 +50,26 @@ async fn imports_large_pool_through_any_host() {
     imported.import(&*machines, &id).await.unwrap();
     set_unreachable(&holders, false);
     assert!(imported.has_empty_plan(&*machines, Some(&config)).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_few_nodes_of_large_cluster() {
+    let (machines, mut terraform) = (new_machines(), new_engine());
+    let simulation = tokio::spawn(super::Cluster::tick(machines.clone()));
+    terraform.apply(&*machines, Some(&unchanged(1))).await.unwrap();
+    let add_foreign = |name: &str| {
+        let node = json!({"metadata": {"name": name}});
+        machines.programs().objects.patch(&format!("{NODES}/{name}"), &node);
+    };
+    (0..200).for_each(|number| add_foreign(&format!("other{number}")));
+    machines.programs().objects.listed_nodes = 0;
+    assert!(terraform.has_empty_plan(&*machines, Some(&unchanged(1))).await);
+    let listed = machines.programs().objects.listed_nodes;
+    assert!(listed < 25, "{listed}");
+
+    // This node is neither on the first page nor in the pool.
+    add_foreign("w2");
+    let error = terraform.apply(&*machines, Some(&unchanged(2))).await.unwrap_err();
+    assert!(error.contains("w2") && error.contains("already"), "{error}");
+    simulation.abort();
 }

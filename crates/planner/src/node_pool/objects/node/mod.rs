@@ -120,6 +120,11 @@ impl Node {
         self.metadata.label(POOL_LABEL)
     }
 
+    /// Returns the label selector for the nodes of these pools.
+    pub fn of_pools(pools: &[&str]) -> String {
+        format!("{POOL_LABEL} in ({})", pools.join(","))
+    }
+
     /// Returns the patch that changes the pool's name in the node's label, and nothing else.
     pub fn rename_pool(pool: &str) -> Value {
         json!({ "metadata": { "labels": { POOL_LABEL: pool } } })
