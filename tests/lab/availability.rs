@@ -1,6 +1,7 @@
 //! What real Kubernetes clients see while an etcd member or a host fails, and during planned work.
 
 mod nodes;
+mod replacements;
 mod service;
 
 use std::fs;

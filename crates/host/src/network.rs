@@ -1,10 +1,12 @@
-//! Calls that check the network from a host.
+//! Calls that check the network from a host, or close its connections.
+
+use std::net::{IpAddr, SocketAddr};
 
 use async_recursion::async_recursion as boxed;
 use tonic::{Response, Streaming};
 
-use super::messages::{CheckNetworkReply, CheckNetworkRequest, DiscoverRequest};
-use super::{Host, HostError};
+use super::messages::{CheckNetworkReply, CheckNetworkRequest, DisconnectRequest, DiscoverRequest};
+use super::{Host, HostError, Locked};
 
 /// A guard for the ports that a network check opened on a host. Dropping it closes the ports.
 #[derive(Debug)]
@@ -46,5 +48,16 @@ impl Host {
         let request = DiscoverRequest { url: url.to_owned(), ca_bundle };
         let call = "read an OIDC discovery document";
         Ok(self.call(call, async |mut it| it.discover(request).await).await?.issuer)
+    }
+}
+
+impl Locked {
+    /// Closes the connections that the listener at `local` has accepted from `remote`.
+    #[boxed]
+    pub async fn disconnect(&self, local: SocketAddr, remote: IpAddr) -> Result<(), HostError> {
+        let call = format!("close the connections from {remote}");
+        let (local, remote) = (local.to_string(), remote.to_string());
+        let request = DisconnectRequest { claim: self.claim(), local, remote };
+        self.call(call, async |mut it| it.disconnect(request).await).await.map(drop)
     }
 }

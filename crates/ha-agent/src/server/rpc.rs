@@ -12,7 +12,7 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::change::{Host, JournaledChange};
-use super::network::{address_conflicts, dial, forward, oidc, port_check};
+use super::network::{address_conflicts, dial, disconnect, forward, oidc, port_check};
 use super::{
     admin_bindings, artifacts, backup, binaries, certificates, facts, files, machine_id, packages,
     recovery, restore, run, sandbox, self_install, units, users,
@@ -308,6 +308,11 @@ impl Agent for Rpc {
 
     async fn dial(&self, request: Request<DialRequest>) -> Answer<DialReply> {
         answer(dial::dial(&self.host, request.into_inner()).await?)
+    }
+
+    async fn disconnect(&self, request: Request<DisconnectRequest>) -> Answer<DisconnectReply> {
+        disconnect::serve(&self.host, request.into_inner()).await?;
+        answer(DisconnectReply {})
     }
 
     async fn discover(&self, request: Request<DiscoverRequest>) -> Answer<DiscoverReply> {

@@ -186,6 +186,11 @@ impl Agent for Calls {
         .await
     }
 
+    async fn disconnect(&self, request: Request<DisconnectRequest>) -> Answer<DisconnectReply> {
+        let DisconnectRequest { claim, remote, .. } = request.into_inner();
+        self.change(claim, format!("disconnect {remote}"), |_| Ok(DisconnectReply {})).await
+    }
+
     async fn remove_artifact(
         &self,
         request: Request<RemoveArtifactRequest>,

@@ -2,6 +2,7 @@
 
 mod api_servers;
 pub(super) mod certificates;
+mod disconnection;
 mod downgrade;
 pub(super) mod initial;
 mod install;
@@ -348,9 +349,8 @@ impl EtcdCluster<'_> {
     async fn remove(&mut self, member: MemberId, is_learner: bool) -> Result<(), HostError> {
         let list = self.list_members().await?;
         let found = list.members.iter().find(|it| it.id == member.0);
-        if found.is_none_or(|it| it.is_learner != is_learner) {
-            return Ok(());
-        }
+        let Some(found) = found.filter(|it| it.is_learner == is_learner) else { return Ok(()) };
+        self.disconnect_if_silent(found).await;
         let (api, host) = self.voter(member)?;
         let removed = api.remove(member.0).await;
         removed.map_err(|it| self.change_error(host, "remove an etcd member", it))?;

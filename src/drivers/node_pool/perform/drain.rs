@@ -15,7 +15,8 @@ use planner::node_pool::node::{Drainer, Node};
 use tokio::time::{Instant, sleep};
 
 use crate::drivers::control_plane::Session;
-use crate::drivers::node_pool::cluster::{node, nodes};
+use crate::drivers::node_pool::cluster::node;
+use crate::drivers::node_pool::nodes;
 use crate::drivers::node_pool::writes::{Written, insist, update_node};
 use crate::engine::Run;
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod address_conflicts;
 pub(crate) mod dial;
+pub(crate) mod disconnect;
 pub(crate) mod forward;
 pub(crate) mod oidc;
 mod path_mtu;

@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep};
 use super::cut_schedule::CutSchedule;
 use super::haproxy::{self, Findings};
 use super::nginx::Nginx;
+use super::proxy_connections;
 use super::service::{TICK, wait_for_change};
 use super::shared::Shared;
-use super::sockets;
 use crate::host::log::log;
 use crate::options::Balancer;
 use crate::services::daemon::{Logged, log_once};
@@ -236,7 +236,7 @@ impl Backends {
         }
         // Closing the sockets also works for Nginx, and for HAProxy's processes from before a reload, which take no commands.
         for backend in &findings.to_cut {
-            let error = sockets::close_proxy_connections(&run_dir.join("pid"), *backend).err();
+            let error = proxy_connections::close(&run_dir.join("pid"), *backend).err();
             let failure = error.map(|error| format!("cannot close the proxy's sockets: {error}"));
             log_once(&mut self.logged, failure);
         }

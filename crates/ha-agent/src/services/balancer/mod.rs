@@ -26,9 +26,9 @@ mod haproxy;
 mod nginx;
 mod nginx_health;
 mod nginx_start;
+mod proxy_connections;
 mod service;
 mod shared;
-mod sockets;
 mod workers;
 
 pub(crate) use self::nginx_start::start_nginx;

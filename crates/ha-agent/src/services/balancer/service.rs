@@ -11,7 +11,8 @@ use tokio::time::sleep;
 
 use super::haproxy::{self, Findings};
 use super::shared::Shared;
-use super::{backends, failover, sockets};
+use super::{backends, failover};
+use crate::host::system::sockets;
 use crate::options::Balancer;
 use crate::services::daemon::{self, in_background, read_json, write};
 

@@ -207,10 +207,14 @@ impl PeerUrl {
         Self(text.to_owned())
     }
 
+    /// Returns the IP address and port of the URL, if it has them.
+    pub fn socket(&self) -> Option<std::net::SocketAddr> {
+        self.0.strip_prefix("https://")?.parse().ok()
+    }
+
     /// Returns true if the URL's host is this address.
     pub fn is_at(&self, address: IpAddr) -> bool {
-        let at = self.0.strip_prefix("https://").and_then(|it| it.parse().ok());
-        at.is_some_and(|it: std::net::SocketAddr| it.ip() == address)
+        self.socket().is_some_and(|it| it.ip() == address)
     }
 
     /// Returns the URL as etcd formats it.

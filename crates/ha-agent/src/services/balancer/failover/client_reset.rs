@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::client_list::Clients;
 use super::tickle_ack;
 use crate::host::log::log;
-use crate::services::balancer::sockets;
+use crate::host::system::sockets;
 use crate::services::daemon::{Logged, in_background, log_once};
 
 /// The delays before the rounds of tickle ACKs, in milliseconds. The network may take a while to find the new holder, and a client answers

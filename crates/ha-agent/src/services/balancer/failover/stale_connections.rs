@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::services::balancer::sockets::{self, Connection};
+use crate::host::system::sockets::{self, Connection};
 use crate::services::daemon::{Logged, log_once};
 
 /// The time between two checks of whether this node is still a standby.

@@ -1,16 +1,12 @@
 //! The established TCP connections of this host, listed and closed through the kernel's socket diagnostics (sock_diag(7)).
 
-use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
-use std::path::Path;
 
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, send, socket_with,
 };
-
-use super::workers;
 
 /// The types of messages.
 const ERROR: u16 = 2;
@@ -31,33 +27,27 @@ const ID_BYTES: usize = 48;
 
 /// An established connection.
 #[derive(Clone, Debug)]
-pub(super) struct Connection {
-    pub(super) local: SocketAddr,
-    pub(super) remote: SocketAddr,
-    user: u32,
+pub(crate) struct Connection {
+    pub(crate) local: SocketAddr,
+    pub(crate) remote: SocketAddr,
+    pub(crate) user: u32,
     id: [u8; ID_BYTES],
 }
 
 /// Lists the connections that a listener on `local` has accepted, or has yet to accept.
-pub(super) fn accepted_at(local: SocketAddr) -> io::Result<Vec<Connection>> {
+pub(crate) fn accepted_at(local: SocketAddr) -> io::Result<Vec<Connection>> {
     let all = list(local.ip(), [local.port(), 0])?;
     Ok(all.into_iter().filter(|it| it.local == local || local.ip().is_unspecified()).collect())
 }
 
-/// Closes the connections that the workers of a proxy have to `backend`. `pid_file` names their master process.
-pub(super) fn close_proxy_connections(pid_file: &Path, backend: SocketAddr) -> io::Result<()> {
-    let mut all = list(backend.ip(), [0, backend.port()])?;
-    all.retain(|it| it.remote == backend && it.user != 0);
-    // Only root may close sockets. The monitor runs without root in tests and in the demo.
-    if all.is_empty() || !rustix::process::geteuid().is_root() {
-        return Ok(());
-    }
-    let users: BTreeSet<_> = workers::list(pid_file)?.iter().map(|worker| worker.user).collect();
-    all.iter().filter(|it| users.contains(&it.user)).try_for_each(close)
+/// Lists the connections that this host has opened to `remote`.
+pub(crate) fn opened_to(remote: SocketAddr) -> io::Result<Vec<Connection>> {
+    let all = list(remote.ip(), [0, remote.port()])?;
+    Ok(all.into_iter().filter(|it| it.remote == remote).collect())
 }
 
 /// Closes a connection, unless it has ended since it was listed.
-pub(super) fn close(connection: &Connection) -> io::Result<()> {
+pub(crate) fn close(connection: &Connection) -> io::Result<()> {
     match call(DESTROY, ACKNOWLEDGE, connection.local.ip(), &connection.id) {
         // The connection has ended meanwhile.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -141,6 +131,7 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "opens connections to list")]
 mod tests {
+    use std::collections::BTreeSet;
     use std::net::{TcpListener, TcpStream};
 
     use super::*;
