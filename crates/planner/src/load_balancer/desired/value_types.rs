@@ -101,17 +101,6 @@ impl Network {
         Self { address, prefix: if address.is_ipv4() { 32 } else { 128 } }
     }
 
-    /// Returns the two halves of an IPv4 network that has more than one address.
-    pub(crate) fn halves(self) -> Option<[Self; 2]> {
-        let IpAddr::V4(own) = self.address else { return None };
-        let bit = 1_u32 << 31_u8.checked_sub(self.prefix)?;
-        let first = own.to_bits() & !(2 * bit - 1);
-        Some([first, first | bit].map(|bits| Self {
-            address: Ipv4Addr::from_bits(bits).into(),
-            prefix: self.prefix + 1,
-        }))
-    }
-
     /// Returns the address without its prefix length.
     pub fn address(self) -> IpAddr {
         self.address
