@@ -216,8 +216,7 @@ impl Programs {
         let read = tokio::fs::read(&file).await;
         let bytes =
             read.map_err(|err| format!("cannot read the local file {}: {err}", file.display()))?;
-        formats::text::decode_lossy(&bytes)
-            .ok_or_else(|| format!("{} is not a text file", file.display()))
+        Ok(formats::text::decode(&bytes).into_owned())
     }
 }
 

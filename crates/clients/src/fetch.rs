@@ -48,7 +48,7 @@ pub enum FetchError {
         /// The HTTP status.
         status: StatusCode,
     },
-    /// A text file was expected, but the response is binary or too large, such as an archive or a web page.
+    /// A text file was expected, but the response is too large, such as an archive or a web page.
     #[error("{url} is not a text file of at most 1 MiB")]
     NoText {
         /// The URL, without its query.
@@ -95,7 +95,7 @@ pub fn is_transient_status(status: StatusCode) -> bool {
 /// Downloads a text file.
 ///
 /// # Errors
-/// The download fails or is not text. Connection failures, server errors and rate limits get three attempts; other errors get one.
+/// The download fails or exceeds 1 MiB. Connection failures, server errors and rate limits get three attempts; other errors get one.
 #[boxed]
 pub async fn text(url: &str, route: &Route) -> Result<String, FetchError> {
     text_with(url, route, &PAUSES).await
@@ -112,8 +112,8 @@ pub async fn file(url: &str, route: &Route, digest: &[u8; 32]) -> Result<Bytes, 
 
 async fn text_with(url: &str, route: &Route, pauses: &[Duration]) -> Result<String, FetchError> {
     let (url, content) = get(url, route, pauses, MAX_TEXT).await?;
-    let content = content.ok_or_else(|| FetchError::NoText { url: url.clone() })?;
-    formats::text::decode_lossy(&content).ok_or(FetchError::NoText { url })
+    let content = content.ok_or(FetchError::NoText { url })?;
+    Ok(formats::text::decode(&content).into_owned())
 }
 
 async fn file_with(

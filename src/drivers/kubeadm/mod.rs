@@ -47,7 +47,12 @@ async fn kind(host: &Host, path: &str) -> Result<file::Kind, String> {
 async fn text(host: &Host, path: &str) -> Result<String, String> {
     let read = host.read(path, MAX_BYTES as u64).await.map_err(|it| chain(&it))?;
     require_regular(read.file.unwrap_or_default().kind())?;
-    formats::text::decode_lossy(&read.content).ok_or_else(|| "it is not a text file".to_owned())
+    let text = formats::text::decode(&read.content);
+    if text.contains('\0') {
+        Err("it is not a text file".to_owned())
+    } else {
+        Ok(text.into_owned())
+    }
 }
 
 fn require_regular(kind: file::Kind) -> Result<(), String> {

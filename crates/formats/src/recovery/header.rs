@@ -207,7 +207,7 @@ pub(super) fn armor(bytes: &[u8]) -> String {
 /// Decodes ASCII armour. Returns `None` if the text is not valid armour.
 #[cfg(feature = "aws-lc-rs")]
 pub(super) fn unarmor(text: &str) -> Option<Vec<u8>> {
-    let text = text.trim_start_matches('\u{feff}');
+    let text = crate::text::decode(text);
     let inner = text.trim().strip_prefix(BEGIN_ARMOR)?.strip_suffix(END_ARMOR)?;
     let signs: String = inner.split_whitespace().collect();
     BASE64_STANDARD.decode(signs).ok()

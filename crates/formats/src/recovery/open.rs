@@ -12,6 +12,7 @@ use super::header::{
 };
 use super::recipient::decode;
 use super::{Bundle, Decryptor, FileKey, Recipient};
+use crate::text;
 
 const BEGIN: Hrp = Hrp::parse_unchecked("age-secret-key-");
 
@@ -67,9 +68,10 @@ pub enum FileKeyError {
 }
 
 /// Returns the lines of an identity file that are neither empty nor comments.
-fn key_lines(text: &str) -> impl Iterator<Item = &str> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-    lines.filter(|it| !it.is_empty() && !it.starts_with('#'))
+fn key_lines(file: &str) -> Vec<String> {
+    let file = text::decode(file);
+    let lines = file.lines().map(str::trim);
+    lines.filter(|it| !it.is_empty() && !it.starts_with('#')).map(str::to_owned).collect()
 }
 
 impl FromStr for Identity {
@@ -77,8 +79,8 @@ impl FromStr for Identity {
 
     /// Parses a private key. Also accepts a whole `age-keygen` file, whose other lines are comments.
     fn from_str(text: &str) -> Result<Self, OpenError> {
-        let line = key_lines(text).next().ok_or(OpenError::Identity)?;
-        decode(line, BEGIN).and_then(Self::of).ok_or(OpenError::Identity)
+        let line = key_lines(text).into_iter().next().ok_or(OpenError::Identity)?;
+        decode(&line, BEGIN).and_then(Self::of).ok_or(OpenError::Identity)
     }
 }
 
@@ -128,7 +130,7 @@ impl fmt::Debug for Identity {
 /// The text has no private key, no key is a recipient of the file, or the header is damaged.
 pub fn file_key(header: &[u8], identities: &str) -> Result<FileKey, FileKeyError> {
     let identities: Vec<Identity> =
-        key_lines(identities).filter_map(|it| it.parse().ok()).collect();
+        key_lines(identities).into_iter().filter_map(|it| it.parse().ok()).collect();
     if identities.is_empty() {
         return Err(FileKeyError::Identity);
     }
@@ -144,7 +146,8 @@ pub fn file_key(header: &[u8], identities: &str) -> Result<FileKey, FileKeyError
 
 /// Returns true if one of the private keys in `identities` belongs to one of the `recipients`.
 pub fn opens_for_any(identities: &str, recipients: &[String]) -> bool {
-    let mut identities = key_lines(identities).filter_map(|it| it.parse::<Identity>().ok());
+    let mut identities =
+        key_lines(identities).into_iter().filter_map(|it| it.parse::<Identity>().ok());
     identities.any(|it| recipients.contains(&it.recipient().to_string()))
 }
 

@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
-use formats::text::{decode, decode_lossy};
+use formats::text::decode;
 use russh::client::AuthResult;
 use russh::keys::agent::AgentIdentity;
 use russh::keys::agent::client::AgentClient;
@@ -106,11 +106,11 @@ impl Credentials {
         let bytes =
             fs::read(path).map_err(|source| SshError::KeyFile { path: path.to_owned(), source })?;
         let command = "openssl pkey -inform DER -in FILE -out NEW";
-        let text =
-            decode(&bytes).ok_or_else(|| SshError::key_format("in DER, not in PEM", command));
-        let opened = match text {
-            Ok(text) => Self::open(text.into(), connection, certificate).await,
-            Err(error) => Err(error),
+        let text = decode(&bytes).into_owned();
+        let opened = if text.contains(char::REPLACEMENT_CHARACTER) {
+            Err(SshError::key_format("in DER, not in PEM", command))
+        } else {
+            Self::open(text.into(), connection, certificate).await
         };
         opened.map_err(|it| it.of_file(path))
     }
@@ -148,7 +148,7 @@ fn is_missing(error: &SshError) -> bool {
 
 /// Returns the public key of a private key that cannot be opened, from the key file itself or from the `.pub` file next to it.
 fn public_half(path: &Path) -> Option<PublicKey> {
-    let read = |path: &Path| fs::read(path).ok().and_then(|it| decode_lossy(&it));
+    let read = |path: &Path| fs::read(path).ok().map(|it| decode(&it).into_owned());
     let in_private = |text: &str| {
         let key = PrivateKey::from_openssh(key_lines(text)).ok()?;
         PublicKey::from_blob(key.public_key().to_bytes().ok()?)

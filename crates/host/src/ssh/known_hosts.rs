@@ -53,7 +53,7 @@ enum Hosts {
 impl KnownHosts {
     /// Parses the text of a file, ignoring malformed lines.
     pub(super) fn parse(text: &str) -> Self {
-        Self(text.lines().filter_map(line).collect())
+        Self(text.split(['\r', '\n']).filter_map(line).collect())
     }
 
     /// Merges the entries of several files.

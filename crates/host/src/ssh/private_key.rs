@@ -8,6 +8,7 @@ use aws_lc_rs::cipher::{
     AES_128, AES_192, AES_256, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey,
 };
 use aws_lc_rs::iv::FixedLength;
+use formats::text::decode;
 use md5::{Digest as _, Md5};
 use pem::Pem;
 use pkcs8::der::asn1::UintRef;
@@ -61,7 +62,8 @@ pub(super) fn parse(
 
 /// Returns an error if `text` is a public key, or a private key in the unsupported ssh.com format.
 fn refusal(text: &str) -> Option<SshError> {
-    let text = text.trim_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
+    let text = decode(text);
+    let text = text.trim();
     let is_public = text.contains("-- BEGIN SSH2 PUBLIC KEY")
         || text.contains("PUBLIC KEY--") && !text.contains("PRIVATE KEY--");
     if is_public || PublicKey::parse(text).is_some() {

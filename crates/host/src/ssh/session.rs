@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use formats::text::decode_lossy;
+use formats::text::decode;
 use russh::client::{DisconnectReason, Handle, Handler, connect_stream};
 use russh::keys::PublicKeyOrCertificate;
 use tokio::time::timeout;
@@ -233,10 +233,7 @@ impl<'a> Hop<'a> {
 
     fn trust(&self) -> Result<Trust, SshError> {
         let read = |path: &Path| match fs::read(path) {
-            Ok(bytes) => {
-                let text = decode_lossy(&bytes);
-                Ok(text.unwrap_or_else(|| String::from_utf8_lossy(&bytes).into_owned()))
-            }
+            Ok(bytes) => Ok(decode(&bytes).into_owned()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
             // Ignore an unreadable system-wide file, which the user may be unable to fix.
             Err(_) if path == Path::new(SYSTEM_KNOWN_HOSTS) => Ok(String::new()),

@@ -1,9 +1,11 @@
 //! Repair of private keys whose lines an editor, a heredoc or a variable has changed. Pure.
 
+use formats::text::decode;
+
 /// Restores the line structure of a private key whose whitespace or line breaks were changed by an editor, a heredoc or a variable.
 pub(super) fn key_lines(text: &str) -> String {
-    let around = |it: char| it.is_whitespace() || matches!(it, '\u{feff}' | '"' | '\'');
-    let mut text = text.trim_matches(around).replace("\r\n", "\n").replace('\r', "\n");
+    let around = |it: char| it.is_whitespace() || matches!(it, '"' | '\'');
+    let mut text = decode(text).trim_matches(around).replace("\r\n", "\n").replace('\r', "\n");
     if !text.contains('\n') {
         text = text.replace("\\r", "").replace("\\n", "\n");
     }

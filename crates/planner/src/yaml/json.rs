@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use formats::text::decode;
 use granit_parser::{Event, ScalarStyle, Tag};
 use serde_json::{Map, Value};
 
@@ -19,7 +20,7 @@ const NULL: [&str; 5] = ["", "~", "null", "Null", "NULL"];
 /// The text is not valid YAML, or exceeds [`MAX_BYTES`] or [`MAX_DEPTH`] with its aliases expanded.
 pub fn to_json(text: &str) -> Result<Value, YamlError> {
     check_size(text)?;
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+    let text = decode(text).replace("\r\n", "\n").replace('\r', "\n");
     let spaced = spaced_lines(&text);
     let mut reader = Reader::new(&text, &spaced);
     reader.leading_tabs = LeadingTabs::new(&text);

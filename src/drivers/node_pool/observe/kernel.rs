@@ -55,7 +55,7 @@ pub(crate) async fn overridden_settings(host: &Host) -> Result<Vec<Overridden>, 
 /// Reads a text file. A file that is missing or cannot be read counts as empty.
 async fn text(host: &Host, path: String) -> Result<String, HostError> {
     match host.read(&path, 0).await {
-        Ok(file) => Ok(formats::text::decode_lossy(&file.content).unwrap_or_default()),
+        Ok(file) => Ok(formats::text::decode(&file.content).into_owned()),
         Err(HostError::Failed { .. }) => Ok(String::new()),
         Err(lost) => Err(lost),
     }

@@ -186,7 +186,7 @@ model! {
         /// bundle in etcd, so set it if that one is missing or too old. It is used at creation, and when no node has the keys any more.
         /// In that case the nodes are set up again in place, as the plan shows. Otherwise it is ignored. The etcd cluster with the
         /// objects must be available.
-        recover_from: Value<String> = optional().records_change().check(text("a text that begins with `-----BEGIN AGE ENCRYPTED FILE-----`", |it| it.trim_start_matches('\u{feff}').trim_start().starts_with("-----BEGIN AGE ENCRYPTED FILE-----"))).check(document_size()),
+        recover_from: Value<String> = optional().records_change().check(text("a text that begins with `-----BEGIN AGE ENCRYPTED FILE-----`", |it| formats::text::decode(it).trim_start().starts_with("-----BEGIN AGE ENCRYPTED FILE-----"))).check(document_size()),
         /// Control plane hosts of the kubeadm cluster that this control plane takes over, by name. `terraform-provider-ha migrate`
         /// writes it together with `recover_from`. The creation starts no API server until these hosts are seen to have stopped theirs,
         /// and etcd has their last snapshot. The hosts are only read. After the creation, the attribute has no effect.

@@ -109,7 +109,7 @@ model! {
 /// Combines a write-only kubeconfig with its version. A model from the state has only the version.
 fn secret(content: &Value<String>, version: &Value<i64>) -> Option<SecretFile> {
     // The file on the node begins with a version line, and Kubernetes skips a byte order mark only at the start of a file.
-    let content = content.known().map(|it| it.trim_start_matches('\u{feff}').to_owned());
+    let content = content.known().map(|it| formats::text::decode(it).into_owned());
     Some(SecretFile { version: *version.known()?, content })
 }
 

@@ -117,7 +117,7 @@ impl RegistryModel {
 
 /// Removes the byte order mark and the carriage returns of a file that was saved on Windows.
 fn with_unix_lines(text: &str) -> String {
-    text.trim_start_matches('\u{feff}').replace("\r\n", "\n")
+    formats::text::decode(text).replace("\r\n", "\n")
 }
 
 pub(crate) fn is_version(text: &str) -> bool {

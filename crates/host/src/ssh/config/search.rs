@@ -6,7 +6,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use formats::text::decode_lossy;
+use formats::text::decode;
 
 use super::{ConfigFile, ErrorKind, Keyword, Location};
 use crate::ssh::known_hosts::{is_listed, matches};
@@ -75,12 +75,16 @@ impl Search<'_> {
         around: &Block,
         depth: usize,
     ) -> Result<(), ErrorKind> {
-        let binary =
-            || io::Error::new(io::ErrorKind::InvalidData, "it has NUL bytes; save it as UTF-8");
-        let text = bytes.and_then(|it| decode_lossy(&it).ok_or_else(binary));
-        let text = text.map_err(|source| ErrorKind::File { path: path.to_owned(), source })?;
+        let unreadable = |source| ErrorKind::File { path: path.to_owned(), source };
+        let bytes = bytes.map_err(unreadable)?;
+        let text = decode(&bytes);
+        // UTF-16 without a byte order mark would otherwise count as a file of unknown keywords.
+        if text.contains('\0') {
+            let advice = "it has NUL bytes; save it as UTF-8";
+            return Err(unreadable(io::Error::new(io::ErrorKind::InvalidData, advice)));
+        }
         let mut block = around.clone();
-        for (line, text) in (1..).zip(text.lines()) {
+        for (line, text) in (1..).zip(text.lines().flat_map(|it| it.split('\r'))) {
             let Some((name, rest)) = split(text) else { continue };
             let location = Location { file: path.to_owned(), line };
             let words = || words(rest).ok_or_else(|| ErrorKind::Quote(location.clone()));

@@ -256,6 +256,14 @@ fn ignores_latin1_outside_used_values() {
     let refused = "~/.ssh/config, line 2: the value is not UTF-8; save the file as UTF-8";
     check(b"Host a\nUser j\xfcrgen\n", refused);
     check(b"Host a\nInclude b\xfcro\n", refused);
+    check(b"# B\xfcro\rHost a\rPort 1\r", "root@a:1");
+}
+
+#[test]
+fn refuses_utf16_without_byte_order_mark() {
+    let home = home(&[("config", "H\0o\0s\0t\0 \0a\0\n\0")]);
+    let error = ask(home.path(), "a", connection(home.path(), &[])).map(drop).unwrap_err();
+    assert!(error.starts_with("~/.ssh/config cannot be read"), "{error}");
 }
 
 #[test]

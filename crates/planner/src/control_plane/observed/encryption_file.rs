@@ -26,8 +26,7 @@ impl EncryptionFile {
     pub fn parse(content: &[u8]) -> Result<Self, String> {
         let text =
             std::str::from_utf8(content).map_err(|_| "the file is not valid UTF-8".to_owned())?;
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let documents = yaml::parse(text).map_err(|it| it.to_string())?;
+        let documents = yaml::parse(&formats::text::decode(text)).map_err(|it| it.to_string())?;
         let mut found = Self::default();
         for document in documents.iter().filter(|it| !it.is_empty()) {
             let [_, _, resources] = fields(document, ["apiVersion", "kind", "resources"])?;

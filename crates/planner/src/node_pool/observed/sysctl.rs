@@ -44,7 +44,7 @@ pub fn parse(text: &str) -> Vec<Setting> {
         // The kernel ignores whatever follows a number, such as a comment.
         Some(Setting { key, value: value.split_whitespace().next()?.to_owned() })
     };
-    text.lines().map(str::trim).filter_map(setting).collect()
+    text.split(['\r', '\n']).map(str::trim).filter_map(setting).collect()
 }
 
 /// Returns the paths of the files that are applied after the pool's file, in that order. `names` has the entries of [`DIRECTORIES`].
