@@ -3,8 +3,6 @@
 //! Its assembly code is several times faster than pure Rust on processors without SHA instructions. Speed matters because every plan
 //! hashes binaries of half a gigabyte.
 
-use std::fmt::Write as _;
-
 #[cfg(feature = "aws-lc-rs")]
 use aws_lc_rs::digest::{Context, SHA256};
 #[cfg(not(feature = "aws-lc-rs"))]
@@ -12,11 +10,7 @@ use ring::digest::{Context, SHA256};
 
 /// Encodes bytes as lower-case hexadecimal, two digits per byte.
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    hex::encode(bytes)
 }
 
 /// An incremental SHA-256 hasher.

@@ -68,7 +68,7 @@ pub fn mislabel(installed: &Path, sources: &Path, binaries: &[&str]) {
 /// Returns the SHA-256 of a file, in hexadecimal.
 pub fn digest(path: &Path) -> String {
     let digest = Sha256::digest(fs::read(path).unwrap());
-    digest.iter().fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
+    hex::encode(digest)
 }
 
 fn make_executable(path: &Path) {

@@ -69,7 +69,7 @@ fn takes_verifies_and_expires_snapshots(on: &Local) {
     let (manifest, data) = &all[2];
     let bytes = fs::read(data).unwrap();
     let digest = Sha256::digest(&bytes);
-    let hex = digest.iter().fold(String::new(), |text, it| format!("{text}{it:02x}"));
+    let hex = sha256::hex(&digest);
     assert_eq!(manifest["sha256"], hex);
     assert_eq!(manifest["size"], bytes.len());
     assert_eq!(manifest["etcd_version"], ETCD);

@@ -243,8 +243,7 @@ fn uploads_snapshots(on: &Local) {
     let all = backed.stored();
     let [(manifest, data)] = &all[..] else { panic!("{all:?}") };
     let bytes = fs::read(data).unwrap();
-    let hex =
-        Sha256::digest(&bytes).iter().fold(String::new(), |text, it| format!("{text}{it:02x}"));
+    let hex = sha256::hex(&Sha256::digest(&bytes));
     assert_eq!(manifest["sha256"], hex);
     assert_eq!(manifest["size"], bytes.len());
     let whole = zstd::stream::decode_all(&bytes[..]).unwrap();

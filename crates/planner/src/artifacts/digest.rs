@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use hex::FromHex;
+
 /// SHA-256 of a file. Written as 64 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Digest([u8; 32]);
@@ -38,18 +40,17 @@ impl FromStr for Digest {
         if length != 64 {
             return Err(DigestError::Length(length));
         }
-        let mut digest = [0; 32];
-        for (i, sign) in text.chars().enumerate() {
-            let value = sign.to_digit(16).and_then(|it| u8::try_from(it).ok());
-            digest[i / 2] = digest[i / 2] << 4 | value.ok_or(DigestError::Sign(sign))?;
+        // The library would name only the first byte of a character that is not ASCII.
+        if let Some(sign) = text.chars().find(|it| !it.is_ascii_hexdigit()) {
+            return Err(DigestError::Sign(sign));
         }
-        Ok(Self(digest))
+        FromHex::from_hex(text).map(Self).map_err(|_| DigestError::Length(length))
     }
 }
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|it| write!(f, "{it:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 

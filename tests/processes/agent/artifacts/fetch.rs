@@ -78,8 +78,7 @@ async fn refuses_unexpected_download() {
     let web = Server::start(whole.clone()).await;
     let wanted = program("3.6.16", "tool", &whole);
     let wrong = program("3.6.16", "tool", b"other");
-    let [actual, expected] = [&wanted, &wrong]
-        .map(|it| it.digest.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat());
+    let [actual, expected] = [&wanted, &wrong].map(|it| sha256::hex(&it.digest));
     let sums = format!("its 1000000 bytes have the SHA-256 {actual}, not {expected}");
     for (path, artifact, code, text) in [
         ("/file", &wrong, Code::FailedPrecondition, sums.as_str()),

@@ -54,7 +54,7 @@ async fn replaces_mislabeled_version() {
     fs::write(dir.join("etcd"), &old).unwrap();
     fs::set_permissions(dir.join("etcd"), fs::Permissions::from_mode(0o755)).unwrap();
     let digest = Sha256::digest(&old);
-    let digest = digest.iter().fold(String::new(), |text, byte| format!("{text}{byte:02x}"));
+    let digest = sha256::hex(&digest);
     fs::write(dir.join(".digests"), format!("etcd\t{digest}\t{digest}\t\n")).unwrap();
     assert_eq!(host.seen().await.versions[0].files[0].version, "3.6.16");
 

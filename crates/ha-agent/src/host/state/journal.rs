@@ -122,13 +122,8 @@ fn parse(line: &str) -> Option<Entry> {
         generation: generation.parse().ok()?,
         caller,
         what,
-        digest: unhex(&digest)?.into(),
+        digest: hex::decode(digest).ok()?.into(),
     })
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let pairs = text.as_bytes().chunks(2);
-    pairs.map(|it| u8::from_str_radix(std::str::from_utf8(it).ok()?, 16).ok()).collect()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::os::fd::{AsFd as _, BorrowedFd};
 
+use hex::FromHex as _;
 use rustix::fs::{FileType, Mode, OFlags, fstat, fsync, openat};
 use rustix::io::Errno;
 use sha256::{Sha256, hex};
@@ -99,13 +100,8 @@ pub(super) fn open(directory: BorrowedFd<'_>, name: &str) -> Result<File, Errno>
 fn parse(text: &str) -> Option<Row> {
     let [name, digest, artifact, path] = line_format::parse(text)?;
     crate::host::files::name::file("program", &name).ok()?;
-    Some(Row { name, digest: bytes(&digest)?, artifact: bytes(&artifact)?, path })
-}
-
-fn bytes(hex: &str) -> Option<[u8; 32]> {
-    let pairs = hex.is_ascii().then(|| hex.as_bytes().chunks(2))?;
-    let bytes = pairs.map(|it| u8::from_str_radix(std::str::from_utf8(it).ok()?, 16).ok());
-    bytes.collect::<Option<Vec<_>>>()?.try_into().ok()
+    let bytes = |text| <[u8; 32]>::from_hex(text).ok();
+    Some(Row { name, digest: bytes(digest)?, artifact: bytes(artifact)?, path })
 }
 
 #[cfg(test)]

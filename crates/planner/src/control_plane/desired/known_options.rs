@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::mem::replace;
 
 use super::extra_args::Component;
 use super::version::{MINORS, Version};
@@ -155,22 +154,8 @@ pub fn check_gate_value(gate: &str, value: bool, version: Version) -> Result<(),
 /// Returns the name that is most similar to a misspelled one, if any is close enough.
 fn nearest<'a>(name: &str, names: &BTreeSet<&'a str>) -> Option<&'a str> {
     let lower = name.to_ascii_lowercase();
-    let all = names.iter().map(|it| (distance(&lower, &it.to_ascii_lowercase()), *it));
+    let all = names.iter().map(|it| (strsim::levenshtein(&lower, &it.to_ascii_lowercase()), *it));
     all.min().filter(|(distance, _)| *distance <= name.len() / 6).map(|(_, it)| it)
-}
-
-/// Returns the Levenshtein distance.
-fn distance(one: &str, other: &str) -> usize {
-    let mut row: Vec<_> = (0..=other.len()).collect();
-    for (above, a) in (1..).zip(one.bytes()) {
-        let mut diagonal = replace(&mut row[0], above);
-        for (at, b) in other.bytes().enumerate() {
-            let replaced = diagonal + usize::from(a != b);
-            let least = replaced.min(row[at] + 1).min(row[at + 1] + 1);
-            diagonal = replace(&mut row[at + 1], least);
-        }
-    }
-    row[other.len()]
 }
 
 #[cfg(test)]
