@@ -1,33 +1,20 @@
 //! The installed releases that no cluster on a host needs any more.
 
-/// The numbers of a version, which sort like the releases.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Numbers {
-    major: u32,
-    minor: u32,
-    patch: u32,
-}
-
-impl Numbers {
-    fn parse(version: &str) -> Option<Self> {
-        let mut parts = version.splitn(3, '.').map(|part| part.parse().ok());
-        Some(Self { major: parts.next()??, minor: parts.next()??, patch: parts.next()?? })
-    }
-}
+use crate::text::release;
 
 /// Returns the `installed` versions of a project that may be deleted, given the versions that are `in_use` on the host.
 ///
 /// Everything from the oldest version in use upwards stays, because an upgrade may be about to start it. So do the release before that
 /// version and the last one of an earlier minor version, to which a cluster may return.
 pub fn unused<'a>(installed: &[&'a str], in_use: &[&str]) -> Vec<&'a str> {
-    let in_use: Option<Vec<_>> = in_use.iter().map(|version| Numbers::parse(version)).collect();
+    let in_use: Option<Vec<_>> = in_use.iter().map(|version| release(version)).collect();
     let Some(oldest) = in_use.and_then(|all| all.into_iter().min()) else { return Vec::new() };
-    let mut older: Vec<_> =
-        installed.iter().filter_map(|it| Some((Numbers::parse(it)?, *it))).collect();
+    let mut older: Vec<_> = installed.iter().filter_map(|it| Some((release(it)?, *it))).collect();
     older.retain(|(numbers, _)| *numbers < oldest);
     let all = || older.iter().map(|(numbers, _)| *numbers);
     let previous = all().max();
-    let previous_minor = all().filter(|it| *it < Numbers { patch: 0, ..oldest }).max();
+    let (major, minor, _) = oldest;
+    let previous_minor = all().filter(|it| *it < (major, minor, 0)).max();
     older.retain(|(numbers, _)| ![previous, previous_minor].contains(&Some(*numbers)));
     older.into_iter().map(|(_, version)| version).collect()
 }
