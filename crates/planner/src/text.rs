@@ -1,4 +1,6 @@
-//! A macro for validated string types, and a parser for release numbers.
+//! A macro for validated string types, and parsers for release numbers and networks.
+
+use ipnet::IpNet;
 
 /// Defines string types that hold their text unchanged after validating it. Each entry consists of the documentation, the type's name,
 /// the error variant for invalid text, and the predicate.
@@ -43,4 +45,11 @@ pub(super) fn release(text: &str) -> Option<(u16, u16, u16)> {
     let mut next = || parts.next().and_then(number);
     let found = (next()?, next()?, next()?);
     parts.next().is_none().then_some(found)
+}
+
+/// Parses an address with a prefix length other than 0, such as `10.0.0.1/24`. Rejects leading zeros, which the parser of `ipnet`
+/// accepts: Kubernetes refuses `010.0.0.0/8`, and other programs read it as octal.
+pub(super) fn network(text: &str) -> Option<IpNet> {
+    let (address, length) = text.split_once('/').filter(|it| !it.1.starts_with(['0', '+']))?;
+    IpNet::new(address.parse().ok()?, length.parse().ok()?).ok()
 }

@@ -4,12 +4,13 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
+
+use crate::text::network;
+
 /// A range of addresses: `10.96.0.0/12`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Cidr {
-    first: IpAddr,
-    length: u8,
-}
+pub struct Cidr(IpNet);
 
 /// The reason why a string is not a valid range.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,27 +30,27 @@ pub enum CidrError {
 impl Cidr {
     /// Returns the prefix length.
     pub fn length(self) -> u8 {
-        self.length
+        self.0.prefix_len()
     }
 
     /// Returns true for an IPv6 range.
     pub fn is_v6(self) -> bool {
-        self.first.is_ipv6()
+        self.0.addr().is_ipv6()
     }
 
     /// Returns the number of bits after the prefix.
     pub fn host_bits(self) -> u8 {
-        width(self.first) - self.length
+        self.0.max_prefix_len() - self.0.prefix_len()
     }
 
     /// Returns true if the range contains the address.
     pub fn contains(self, address: IpAddr) -> bool {
-        address.is_ipv6() == self.is_v6() && masked(address, self.length) == self.first
+        self.0.contains(&address)
     }
 
     /// Returns true if the ranges have an address in common.
     pub fn overlaps(self, other: Self) -> bool {
-        self.contains(other.first) || other.contains(self.first)
+        self.0.contains(&other.0) || other.0.contains(&self.0)
     }
 
     /// Returns the second address of the range. In a service range, it is the address of the Service `kubernetes`.
@@ -64,28 +65,9 @@ impl Cidr {
 
     /// Returns the address at this offset from the start of the range.
     pub fn at(self, offset: u8) -> IpAddr {
-        match self.first {
+        match self.0.addr() {
             IpAddr::V4(it) => IpAddr::V4((u32::from(it) | u32::from(offset)).into()),
             IpAddr::V6(it) => IpAddr::V6((u128::from(it) | u128::from(offset)).into()),
-        }
-    }
-}
-
-fn width(address: IpAddr) -> u8 {
-    if address.is_ipv6() { 128 } else { 32 }
-}
-
-/// Clears all but the first `length` bits of the address.
-fn masked(address: IpAddr, length: u8) -> IpAddr {
-    let keep = u32::from(length);
-    match address {
-        IpAddr::V4(it) => {
-            let mask = u32::MAX.checked_shl(32 - keep).unwrap_or(0);
-            IpAddr::V4((u32::from(it) & mask).into())
-        }
-        IpAddr::V6(it) => {
-            let mask = u128::MAX.checked_shl(128 - keep).unwrap_or(0);
-            IpAddr::V6((u128::from(it) & mask).into())
         }
     }
 }
@@ -94,16 +76,9 @@ impl FromStr for Cidr {
     type Err = CidrError;
 
     fn from_str(text: &str) -> Result<Self, CidrError> {
-        let malformed = || CidrError::Malformed(text.to_owned());
-        let (address, length) = text.split_once('/').ok_or_else(malformed)?;
-        let address: IpAddr = address.parse().map_err(|_| malformed())?;
-        let is_plain = length.bytes().all(|it| it.is_ascii_digit()) && !length.starts_with('0');
-        let length: u8 = length.parse().map_err(|_| malformed())?;
-        if !is_plain || width(address) < length {
-            return Err(malformed());
-        }
-        let instead = Self { first: masked(address, length), length };
-        if instead.first != address {
+        let written = network(text).ok_or_else(|| CidrError::Malformed(text.to_owned()))?;
+        let instead = Self(written.trunc());
+        if instead.0 != written {
             return Err(CidrError::Inside { text: text.to_owned(), instead });
         }
         Ok(instead)
@@ -112,7 +87,7 @@ impl FromStr for Cidr {
 
 impl fmt::Display for Cidr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.first, self.length)
+        write!(f, "{}", self.0)
     }
 }
 
@@ -129,9 +104,16 @@ mod tests {
         for text in ["10.96.0.0/12", "192.0.2.1/32", "fd00:10:96::/112", "::/1"] {
             assert_eq!(cidr(text).to_string(), text);
         }
-        for text in
-            ["", "10.96.0.0", "10.96.0.0/33", "10.96.0.0/0", "10.96.0.0/012", "a/8", "::/129"]
-        {
+        for text in [
+            "",
+            "10.96.0.0",
+            "10.96.0.0/33",
+            "10.96.0.0/0",
+            "10.96.0.0/012",
+            "010.0.0.0/8",
+            "a/8",
+            "::/129",
+        ] {
             let error = text.parse::<Cidr>().unwrap_err();
             assert_eq!(error, CidrError::Malformed(text.to_owned()));
         }

@@ -1,16 +1,17 @@
 //! Validated values for configuration files. Each text type allows only characters that have no special meaning in those files.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::num::NonZeroU8;
 use std::str::FromStr;
 use std::time::Duration;
 
+use ipnet::IpNet;
 use sha256::{Sha256, hex};
 
 use crate::name::Name;
 use crate::pki::{Certificate, CertificateError};
-use crate::text::texts;
+use crate::text::{network, texts};
 
 /// The reason why a value cannot be written into a configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -84,54 +85,36 @@ fn is_made_of(text: &str, max: usize, punctuation: &[u8]) -> bool {
 
 /// An IP address with a prefix length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Network {
-    address: IpAddr,
-    prefix: u8,
-}
+pub struct Network(IpNet);
 
 impl Network {
     /// Returns `None` if the prefix length is 0 or too long for the address family.
     pub fn new(address: IpAddr, prefix: u8) -> Option<Self> {
-        let max = if address.is_ipv4() { 32 } else { 128 };
-        (1..=max).contains(&prefix).then_some(Self { address, prefix })
+        IpNet::new(address, prefix).ok().filter(|_| prefix != 0).map(Self)
     }
 
     /// Returns the network that has only this address.
     pub fn single(address: IpAddr) -> Self {
-        Self { address, prefix: if address.is_ipv4() { 32 } else { 128 } }
+        Self(address.into())
     }
 
     /// Returns the address without its prefix length.
     pub fn address(self) -> IpAddr {
-        self.address
+        self.0.addr()
     }
 
     /// Returns true if `other` is inside this network.
     pub fn has(self, other: IpAddr) -> bool {
-        match (self.address, other) {
-            (IpAddr::V4(own), IpAddr::V4(other)) => {
-                let mask = u32::MAX << (32 - u32::from(self.prefix));
-                own.to_bits() & mask == other.to_bits() & mask
-            }
-            (IpAddr::V6(own), IpAddr::V6(other)) => {
-                let mask = u128::MAX << (128 - u32::from(self.prefix));
-                own.to_bits() & mask == other.to_bits() & mask
-            }
-            _ => false,
-        }
+        self.0.contains(&other)
     }
 
     /// Returns true for the network address or, in IPv4, the broadcast address, of a network with more than two addresses.
     pub(crate) fn is_network_or_broadcast(self) -> bool {
-        match self.address {
-            IpAddr::V4(own) if self.prefix < 31 => {
-                let hosts = u32::MAX >> u32::from(self.prefix);
-                [0, hosts].contains(&(Ipv4Addr::to_bits(own) & hosts))
+        match self.0 {
+            IpNet::V4(it) => {
+                it.prefix_len() < 31 && [it.network(), it.broadcast()].contains(&it.addr())
             }
-            IpAddr::V6(own) if self.prefix < 127 => {
-                Ipv6Addr::to_bits(own) & (u128::MAX >> u32::from(self.prefix)) == 0
-            }
-            _ => false,
+            IpNet::V6(it) => it.prefix_len() < 127 && it.network() == it.addr(),
         }
     }
 }
@@ -140,20 +123,14 @@ impl FromStr for Network {
     type Err = TextError;
 
     fn from_str(text: &str) -> Result<Self, TextError> {
-        let Some((address, prefix)) = text.split_once('/') else {
-            return text.parse().map(Self::single).map_err(|_| TextError::Network);
-        };
-        let (Ok(address), Ok(number)) = (address.parse(), prefix.parse::<u8>()) else {
-            return Err(TextError::Network);
-        };
-        let one = Self::new(address, number).filter(|_| number.to_string() == prefix);
-        one.ok_or(TextError::Network)
+        let single = text.parse().ok().map(Self::single);
+        single.or_else(|| network(text).map(Self)).ok_or(TextError::Network)
     }
 }
 
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.address, self.prefix)
+        write!(f, "{}", self.0)
     }
 }
 
@@ -309,6 +286,18 @@ mod tests {
         {
             assert!(text.parse::<Network>().is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn halves_ipv4_network() {
+        let halves = |it: &str| {
+            let [low, high] = it.parse::<Network>().unwrap().halves()?;
+            Some(format!("{low} {high}"))
+        };
+        assert_eq!(halves("10.0.0.200/24").unwrap(), "10.0.0.0/25 10.0.0.128/25");
+        assert_eq!(halves("10.0.0.1/31").unwrap(), "10.0.0.0/32 10.0.0.1/32");
+        assert_eq!(halves("200.0.0.1/1").unwrap(), "128.0.0.0/2 192.0.0.0/2");
+        assert_eq!((halves("10.0.0.1/32"), halves("2001:db8::1/64")), (None, None));
     }
 
     #[test]
