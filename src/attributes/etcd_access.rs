@@ -114,7 +114,9 @@ pub(crate) fn open(
 
 /// Returns the port of a client URL.
 pub(crate) fn port(endpoint: &str) -> Option<u16> {
-    endpoint.strip_prefix("https://")?.rsplit_once(':')?.1.parse().ok()
+    // `Url` does not distinguish the port 443 from a missing port.
+    let default = endpoint.ends_with(":443").then_some(443);
+    formats::urls::parse_https(endpoint)?.port().or(default)
 }
 
 #[cfg(test)]

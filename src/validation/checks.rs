@@ -120,8 +120,7 @@ pub(crate) fn document_size() -> Check {
 /// Accepts an HTTP or HTTPS URL.
 pub(crate) fn url() -> Check {
     text("a URL that begins with `https://` or `http://`", |url| {
-        let rest = ["https://", "http://"].iter().find_map(|scheme| url.strip_prefix(scheme));
-        rest.is_some_and(|rest| !rest.is_empty() && rest.bytes().all(|it| it.is_ascii_graphic()))
+        formats::urls::parse_http(url).is_some() && url.bytes().all(|it| it.is_ascii_graphic())
     })
 }
 

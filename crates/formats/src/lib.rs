@@ -22,4 +22,5 @@ pub mod size;
 pub mod stored_object;
 pub mod supervisor_log;
 pub mod text;
+pub mod urls;
 pub mod wal;

@@ -355,8 +355,8 @@ impl HostLayout {
 
 /// Returns the address on which a member with these arguments listens.
 pub(super) fn listen_address(arguments: &[String]) -> Option<IpAddr> {
-    let socket = arguments.iter().find_map(|it| it.strip_prefix("--listen-peer-urls=https://"))?;
-    Some(socket.parse::<std::net::SocketAddr>().ok()?.ip())
+    let url = arguments.iter().find_map(|it| it.strip_prefix("--listen-peer-urls="))?;
+    Some(formats::urls::https_socket(url)?.ip())
 }
 
 /// The settings parsed from a member's unit file.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
 use std::path::Path;
 
 use clients::etcd::{Api, Credentials};
@@ -76,7 +75,7 @@ pub(in crate::drivers) async fn open_etcd(hosts: &[StoppedHost]) -> Result<Optio
 
 async fn open_member(host: &Host, pod: &StaticPod) -> Result<Api, String> {
     let mut urls = pod.flag("advertise-client-urls").unwrap_or_default().split(',');
-    let address = urls.find_map(|it| it.strip_prefix("https://")?.parse::<SocketAddr>().ok());
+    let address = urls.find_map(formats::urls::https_socket);
     let address = address.ok_or("--advertise-client-urls has no IP address")?;
     let ca = pod.host_path(pod.flag("trusted-ca-file").unwrap_or_default());
     let client = format!("{}/healthcheck-client", ca.rsplit_once('/').map_or("", |it| it.0));

@@ -77,7 +77,7 @@ impl ControlPlaneRecord {
     pub fn etcd_members(&self) -> BTreeMap<String, SocketAddr> {
         let urls = self.etcd.endpoints.iter().flatten();
         let member = |(name, url): (&String, &Option<String>)| {
-            let address = url.as_ref()?.strip_prefix("https://")?.parse().ok()?;
+            let address = formats::urls::https_socket(url.as_ref()?)?;
             Some((name.clone(), address))
         };
         self.etcd.hosts.keys().zip(urls).filter_map(member).collect()

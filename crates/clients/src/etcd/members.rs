@@ -83,7 +83,7 @@ impl Api {
         let listed = ask("list the members", self.0.cluster_client().member_list()).await?.0;
         let voters = listed.members.into_iter().filter(|it| !it.is_learner);
         let urls = voters.flat_map(|it| it.client_ur_ls);
-        Ok(urls.filter_map(|it| it.strip_prefix("https://")?.parse().ok()).collect())
+        Ok(urls.filter_map(|it| formats::urls::https_socket(&it)).collect())
     }
 
     async fn list(&self) -> Result<PbMemberListResponse, CallError> {

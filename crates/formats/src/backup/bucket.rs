@@ -1,9 +1,11 @@
 //! Settings and credentials of an S3 bucket, for snapshots that are stored away from the hosts.
 
 use std::fmt;
-use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+use url::Url;
+
+use crate::urls::ip_address;
 
 /// A bucket of S3 or of an S3-compatible service.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,11 +72,7 @@ impl Bucket {
     /// Returns true if URLs must be path-style. Besides `path_style`, two cases require it: an IP address has no subdomains, and the
     /// certificate of AWS does not cover a bucket name that contains a dot.
     pub fn is_in_path(&self) -> bool {
-        let is_address = |url: &String| {
-            let url = url.parse::<http::Uri>().ok();
-            let host = url.as_ref().and_then(http::Uri::host).unwrap_or_default();
-            host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-        };
+        let is_address = |url: &String| Url::parse(url).is_ok_and(|it| ip_address(&it).is_some());
         self.path_style || self.endpoint.as_ref().map_or(self.name.contains('.'), is_address)
     }
 
@@ -94,13 +92,8 @@ impl Bucket {
         let region = self.region.as_deref().unwrap_or("us-east-1");
         let url = self.proxy.clone().or_else(|| self.url());
         let url = url.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-        let url: http::Uri = url.parse().ok()?;
-        let usual = match url.scheme_str()? {
-            "http" => Some(80),
-            "https" => Some(443),
-            _ => None,
-        };
-        Some((url.host()?.to_owned(), url.port_u16().or(usual)?))
+        let url = Url::parse(&url).ok()?;
+        Some((url.host_str()?.to_owned(), url.port_or_known_default()?))
     }
 
     /// Returns the URL that earlier versions used, which kept a trailing `/` of the endpoint, or `None` if the URL is unchanged. The

@@ -1,7 +1,9 @@
 //! Download locations of a project's release files.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+
+use formats::urls::ip_address;
+use url::Url;
 
 use super::digest::Digest;
 use super::release::{Project, Release};
@@ -50,14 +52,13 @@ impl Located {
 }
 
 fn is_open(url: &str) -> bool {
-    url.starts_with("http://") && !is_loopback(url)
+    Url::parse(url).is_ok_and(|it| it.scheme() == "http") && !is_loopback(url)
 }
 
 /// Returns true if a URL names the machine that requests it.
 pub fn is_loopback(url: &str) -> bool {
-    let Ok(url) = url.parse::<http::Uri>() else { return false };
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
+    let Ok(url) = Url::parse(url) else { return false };
+    url.domain() == Some("localhost") || ip_address(&url).is_some_and(|it| it.is_loopback())
 }
 
 impl Source {

@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 
+use formats::urls::parse_http;
+
 use super::release::Release;
 
 /// A URL with the placeholders `{version}`, `{os}`, `{arch}` and `{name}`, which are filled in from a release.
@@ -74,20 +76,16 @@ impl FromStr for Template {
         if let Some(sign) = text.chars().find(|it| !is_fine(*it)) {
             return Err(TemplateError::Sign(sign));
         }
-        let rest = ["https://", "http://"].iter().find_map(|it| text.strip_prefix(it));
-        let rest = rest.ok_or(TemplateError::Scheme)?;
-        let (server, path) = rest.split_once('/').unwrap_or((rest, ""));
-        if server.is_empty() || server.starts_with(':') || server.contains('?') {
-            return Err(TemplateError::Server);
+        if !["https://", "http://"].iter().any(|it| text.starts_with(it)) {
+            return Err(TemplateError::Scheme);
         }
-        if server.contains('@') {
+        let url = parse_http(text).ok_or(TemplateError::Server)?;
+        if url.authority().contains('@') {
             return Err(TemplateError::Credentials);
         }
-        let bare = without_placeholders(path)?;
-        if without_placeholders(server)? != server {
-            return Err(TemplateError::Server);
-        }
-        if is_file(file(&bare)) {
+        let bare = parse_http(&without_placeholders(text)?);
+        let bare = bare.filter(|it| it.host() == url.host()).ok_or(TemplateError::Server)?;
+        if is_file(file(bare.path())) {
             Ok(Self(text.to_owned().into()))
         } else {
             Err(TemplateError::File)
@@ -165,6 +163,7 @@ mod tests {
         check("HTTPS://a/{name}", TemplateError::Scheme);
         check("https:///{name}", TemplateError::Server);
         check("https://:80/{name}", TemplateError::Server);
+        check("https://a:70000/{name}", TemplateError::Server);
         check("https://{name}.example/x", TemplateError::Server);
         check("https://me:secret@a/x", TemplateError::Credentials);
         check("https://a/x y", TemplateError::Sign(' '));

@@ -11,6 +11,7 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
+use url::Url;
 
 use super::ROLLING_RESTART;
 use crate::reports::explain::refused;
@@ -138,12 +139,11 @@ fn is_authority(text: &str) -> bool {
     }
 }
 
-/// Returns the path of an HTTP or HTTPS URL without its leading `/`, or `None` if the URL is invalid or has a user name or a query.
-fn url_path(url: &str) -> Option<&str> {
-    let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"))?;
-    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let is_plain = |it: u8| it.is_ascii_alphanumeric() || b"/-._~".contains(&it);
-    (is_authority(authority) && path.bytes().all(is_plain)).then_some(path)
+/// Parses an HTTP or HTTPS URL. Returns `None` if the URL is invalid or has a user name or a query.
+fn plain_url(text: &str) -> Option<Url> {
+    let is_plain = |it: u8| it.is_ascii_alphanumeric() || b"/-._~:[]".contains(&it);
+    let url = formats::urls::parse_http(text).filter(|_| text.bytes().all(is_plain))?;
+    (is_authority(url.authority()) && !url.path().contains([':', '[', ']'])).then_some(url)
 }
 
 /// Returns true if an image name can begin with this registry. Without a dot or a port, it would be a repository of Docker Hub.
@@ -171,7 +171,9 @@ pub(crate) fn check(runtime: &RuntimeModel) -> Diagnostics {
         ));
     }
     let (proxy, at) = (runtime.proxy.or_default(), root.attribute("proxy"));
-    if let Some(url) = proxy.url.known().filter(|it| url_path(it) != Some("")) {
+    if let Some(url) =
+        proxy.url.known().filter(|it| plain_url(it).is_none_or(|url| url.path() != "/"))
+    {
         let why = if url.contains('@') {
             "The URL has a user name or a password, which every user of a node could read with `systemctl show`. Let the proxy accept the addresses of the nodes instead."
         } else {
@@ -208,11 +210,12 @@ fn check_registry(name: &str, registry: &RegistryModel, at: &Path) -> Diagnostic
         refuse("The default registry has no mirrors", at.attribute("mirrors"), why);
     }
     for (index, mirror) in mirrors.iter().enumerate() {
-        let why = if url_path(mirror).is_none() {
+        let url = plain_url(mirror);
+        let why = if url.is_none() {
             "Use a URL such as `https://mirror.example.com`, with an optional port and path. Set credentials in `username` and `password_wo`."
         } else if mirrors[..index].contains(mirror) {
             "An earlier mirror has the same URL. Remove one of them."
-        } else if mirror.starts_with("http://") && registry.username.is_known() {
+        } else if url.is_some_and(|it| it.scheme() == "http") && registry.username.is_known() {
             "The password would be sent to this mirror unencrypted. Use `https://`, or remove the credentials."
         } else {
             continue;

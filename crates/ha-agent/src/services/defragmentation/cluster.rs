@@ -115,7 +115,7 @@ pub(super) fn status(reported: &StatusResponse) -> Status {
 
 /// Returns the client endpoint of the member with this peer URL. A member serves clients and peers on the same address.
 fn client_endpoint(peer_url: &str, port: u16) -> Option<SocketAddr> {
-    let peer: SocketAddr = peer_url.strip_prefix("https://")?.parse().ok()?;
+    let peer = formats::urls::https_socket(peer_url)?;
     Some(SocketAddr::new(peer.ip(), port))
 }
 

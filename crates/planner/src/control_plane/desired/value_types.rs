@@ -4,6 +4,8 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
+use formats::urls::{https_socket, parse_https};
+
 use crate::pki::{Profile, Usage};
 use crate::text::texts;
 
@@ -108,7 +110,7 @@ texts! { WordError:
     /// The DNS domain of services, such as `cluster.local`.
     Domain else Domain if |it| it.len() <= 200 && it.split('.').all(is_label);
     /// The URL of an issuer of service account tokens or OIDC tokens.
-    Issuer else Issuer if |it| it.len() <= 500 && it.strip_prefix("https://").is_some_and(is_url);
+    Issuer else Issuer if |it| it.len() <= 500 && is_url(it);
     /// A URL path of the API server, such as `/readyz`.
     UrlPath else UrlPath if |it| it == UrlPath::ANY || is_path(it);
     /// The name of a feature gate or an admission plugin.
@@ -116,7 +118,7 @@ texts! { WordError:
     /// The Go name of a cipher suite.
     Suite else Suite if |it| it.starts_with("TLS_") && it.len() <= 100 && it.bytes().all(is_upper);
     /// The client URL of an etcd member, such as `https://192.0.2.1:2379`.
-    EtcdEndpoint else EtcdEndpoint if |it| it.strip_prefix("https://").is_some_and(is_socket);
+    EtcdEndpoint else EtcdEndpoint if |it| is_socket_url(it);
     /// An audit policy in YAML.
     AuditPolicy else AuditPolicy if |it| it.contains("audit.k8s.io/v1") && it.contains("Policy");
 }
@@ -134,7 +136,7 @@ impl EtcdEndpoint {
 
     /// Returns the member's IP address and port.
     pub fn socket(&self) -> Option<SocketAddr> {
-        self.0.strip_prefix("https://")?.parse().ok()
+        https_socket(&self.0)
     }
 }
 
@@ -155,7 +157,7 @@ fn is_label(text: &str) -> bool {
 
 fn is_url(text: &str) -> bool {
     let is_fine = |it: u8| it.is_ascii_alphanumeric() || b"-_.~:/[]%".contains(&it);
-    !text.is_empty() && !text.starts_with('/') && text.bytes().all(is_fine)
+    parse_https(text).is_some() && text.bytes().all(is_fine)
 }
 
 fn is_word(text: &str) -> bool {
@@ -168,8 +170,8 @@ fn is_upper(it: u8) -> bool {
     it.is_ascii_uppercase() || it.is_ascii_digit() || it == b'_'
 }
 
-fn is_socket(text: &str) -> bool {
-    text.parse::<SocketAddr>().is_ok_and(|it| it.port() != 0 && it.to_string() == text)
+fn is_socket_url(text: &str) -> bool {
+    https_socket(text).is_some_and(|it| it.port() != 0 && format!("https://{it}") == text)
 }
 
 #[cfg(test)]

@@ -209,7 +209,7 @@ impl PeerUrl {
 
     /// Returns the IP address and port of the URL, if it has them.
     pub fn socket(&self) -> Option<std::net::SocketAddr> {
-        self.0.strip_prefix("https://")?.parse().ok()
+        formats::urls::https_socket(&self.0)
     }
 
     /// Returns true if the URL's host is this address.
