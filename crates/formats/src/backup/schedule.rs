@@ -1,10 +1,10 @@
 //! Snapshot schedules: a five-field cron expression in a time zone.
 
-use std::ops::RangeInclusive;
-
-use jiff::civil::{Date, DateTime};
+use croner::parser::CronParser;
+use croner::{Cron, Direction};
+use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, ToSpan as _};
+use jiff::{SignedDuration, Timestamp};
 
 /// Seconds since 1970.
 pub type UnixSeconds = i64;
@@ -54,67 +54,34 @@ pub enum ScheduleError {
 /// A time that a clock change skips is delayed by the length of the gap. A time that occurs twice counts only the first time.
 #[derive(Clone, Debug)]
 pub struct Schedule {
-    minutes: u64,
-    hours: u64,
-    days: u64,
-    months: u64,
-    weekdays: u64,
-    /// True if both the day of the month and the day of the week must match. As in cron, that is the case when either field begins with
-    /// `*`. Otherwise one match is enough.
-    needs_both: bool,
+    /// The expression, which is evaluated in local time without a zone. With a zone, `croner` would move a skipped time to the end of
+    /// the gap.
+    cron: Box<Cron>,
     zone: TimeZone,
 }
 
+/// A field of a cron expression.
+#[derive(Clone, Copy, PartialEq, Eq)]
 struct Field {
     name: &'static str,
-    range: RangeInclusive<u8>,
-    /// Names of the numbers, from the start of the range. Their first three letters are accepted as well.
-    names: &'static [&'static str],
+    low: u8,
+    high: u8,
 }
 
+/// The day of the week, in which both 0 and 7 are Sunday.
+const WEEKDAY: Field = Field { name: "day of the week", low: 0, high: 7 };
+
 const FIELDS: [Field; 5] = [
-    Field { name: "minute", range: 0..=59, names: &[] },
-    Field { name: "hour", range: 0..=23, names: &[] },
-    Field { name: "day of the month", range: 1..=31, names: &[] },
-    Field {
-        name: "month",
-        range: 1..=12,
-        names: &[
-            "january",
-            "february",
-            "march",
-            "april",
-            "may",
-            "june",
-            "july",
-            "august",
-            "september",
-            "october",
-            "november",
-            "december",
-        ],
-    },
-    // 7 is Sunday, too.
-    Field {
-        name: "day of the week",
-        range: 0..=7,
-        names: &["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"],
-    },
+    Field { name: "minute", low: 0, high: 59 },
+    Field { name: "hour", low: 0, high: 23 },
+    Field { name: "day of the month", low: 1, high: 31 },
+    Field { name: "month", low: 1, high: 12 },
+    WEEKDAY,
 ];
 
-/// The nicknames of crontab(5).
-const NICKNAMES: [(&str, &str); 7] = [
-    ("@hourly", "0 * * * *"),
-    ("@daily", "0 0 * * *"),
-    ("@midnight", "0 0 * * *"),
-    ("@weekly", "0 0 * * 0"),
-    ("@monthly", "0 0 1 * *"),
-    ("@yearly", "0 0 1 1 *"),
-    ("@annually", "0 0 1 1 *"),
-];
-
-/// Maximum number of days to search for a slot. Two leap days can be eight years apart.
-const MAX_DAYS: u32 = 8 * 366 + 2;
+/// The names of which `croner` knows only the first three letters.
+const FULL_NAMES: &str = "JANUARY FEBRUARY MARCH APRIL JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER \
+                          SUNDAY MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY";
 
 impl Schedule {
     /// Parses a cron expression and looks up the time zone.
@@ -122,53 +89,26 @@ impl Schedule {
     /// # Errors
     /// The expression is invalid or matches no date, or the time zone is unknown.
     pub fn new(cron: &str, zone: &str) -> Result<Self, ScheduleError> {
-        // Kubernetes CronJobs accept `?` for `*`.
-        let words = expand(cron.trim())?.split_whitespace();
-        let words: Vec<_> = words.map(|it| if it == "?" { "*" } else { it }).collect();
-        let [minutes, hours, days, months, weekdays] = words[..] else {
-            return Err(ScheduleError::Fields(words.len()));
-        };
-        let needs_both = days.starts_with('*') || weekdays.starts_with('*');
-        let [minute, hour, day, month, weekday] = &FIELDS;
-        let mut weekdays = weekday.read(weekdays)?;
-        weekdays |= weekdays >> 7 & 1;
-        let found = Self {
-            minutes: minute.read(minutes)?,
-            hours: hour.read(hours)?,
-            days: day.read(days)?,
-            months: month.read(months)?,
-            weekdays,
-            needs_both,
-            zone: time_zone(zone)?,
-        };
+        let found = Self { cron: Box::new(parse(cron.trim())?), zone: time_zone(zone)? };
         found.next(0).map(|_| found).ok_or(ScheduleError::Never)
     }
 
     /// Returns the first slot after `after`.
     pub fn next(&self, after: UnixSeconds) -> Option<UnixSeconds> {
-        // Start one day early: a clock change can delay a slot of the previous date into this one.
-        let mut date = self.date(after)?.checked_sub(1.day()).ok()?;
-        for _ in 0..MAX_DAYS {
-            let found = self.slots(date).filter(|it| after < *it).min();
-            if found.is_some() {
-                return found;
-            }
-            date = date.tomorrow().ok()?;
-        }
-        None
+        let (start, _) = self.local_times(after)?;
+        let mut slots = self.slots(start, Direction::Forward).filter(|(_, at)| after < *at);
+        let (_, first) = slots.next()?;
+        let (_, end) = self.local_times(first)?;
+        Some(slots.take_while(|(local, _)| *local < end).map(|(_, at)| at).fold(first, Ord::min))
     }
 
     /// Returns the last slot at or before `until`.
     pub fn last(&self, until: UnixSeconds) -> Option<UnixSeconds> {
-        let mut date = self.date(until)?;
-        for _ in 0..MAX_DAYS {
-            let found = self.slots(date).filter(|it| *it <= until).max();
-            if found.is_some() {
-                return found;
-            }
-            date = date.yesterday().ok()?;
-        }
-        None
+        let (_, start) = self.local_times(until)?;
+        let mut slots = self.slots(start, Direction::Backward).filter(|(_, at)| *at <= until);
+        let (_, first) = slots.next()?;
+        let (end, _) = self.local_times(first)?;
+        Some(slots.take_while(|(local, _)| end < *local).map(|(_, at)| at).fold(first, Ord::max))
     }
 
     /// Returns the time zone of the schedule.
@@ -176,87 +116,83 @@ impl Schedule {
         &self.zone
     }
 
-    fn date(&self, at: UnixSeconds) -> Option<Date> {
-        Some(self.zone.to_datetime(Timestamp::from_second(at).ok()?).date())
+    /// Returns the earliest and the latest local time that can stand for an instant. They differ for a day after a clock change. Slots
+    /// between them can be out of order: if the hour after 02:00 is skipped, the slot of 02:30 follows that of 03:00.
+    fn local_times(&self, at: UnixSeconds) -> Option<(DateTime, DateTime)> {
+        let at = Timestamp::from_second(at).ok()?;
+        let day_before = at.checked_sub(SignedDuration::from_hours(24)).ok()?;
+        let [old, new] = [day_before, at].map(|it| self.zone.to_offset(it).to_datetime(at));
+        Some((old.min(new), old.max(new)))
     }
 
-    /// Returns the slots of a date, in no particular order.
-    fn slots(&self, date: Date) -> impl Iterator<Item = UnixSeconds> {
-        let has = |set: u64, value: i8| u8::try_from(value).is_ok_and(|it| set >> it & 1 == 1);
-        let day = has(self.days, date.day());
-        let weekday = has(self.weekdays, date.weekday().to_sunday_zero_offset());
-        let fits = if self.needs_both { day && weekday } else { day || weekday };
-        let hours = if fits && has(self.months, date.month()) { 0..24_i8 } else { 0..0 };
-        hours
-            .filter(move |it| has(self.hours, *it))
-            .flat_map(move |hour| (0..60_i8).map(move |minute| (hour, minute)))
-            .filter(move |it| has(self.minutes, it.1))
-            .filter_map(move |(hour, minute)| {
-                let at = self.zone.to_ambiguous_timestamp(date.at(hour, minute, 0, 0));
-                Some(at.compatible().ok()?.as_second())
-            })
+    /// Returns the matching local times from `start` on, each with its slot.
+    fn slots(
+        &self,
+        start: DateTime,
+        direction: Direction,
+    ) -> impl Iterator<Item = (DateTime, UnixSeconds)> {
+        self.cron.iter_from(start, direction).map_while(|local| {
+            let at = self.zone.to_ambiguous_timestamp(local).compatible().ok()?;
+            Some((local, at.as_second()))
+        })
     }
+}
+
+fn parse(cron: &str) -> Result<Cron, ScheduleError> {
+    if cron.starts_with('@') {
+        return cron.parse().map_err(|_| ScheduleError::Nickname(cron.to_owned()));
+    }
+    // Kubernetes CronJobs accept `?` for `*`.
+    let words = cron.split_whitespace().map(|it| if it == "?" { "*" } else { it });
+    let words: Vec<_> = words.collect();
+    let [_, _, days, _, weekdays] = words[..] else {
+        return Err(ScheduleError::Fields(words.len()));
+    };
+    let fields = FIELDS.iter().zip(&words).map(|(field, text)| field.check(text));
+    let fields = fields.collect::<Result<Vec<_>, _>>()?;
+    // As in cron, both fields for the day must match if either begins with `*`. Otherwise one match is enough.
+    let needs_both = days.starts_with('*') || weekdays.starts_with('*');
+    let parser = CronParser::builder().dom_and_dow(needs_both).build();
+    parser.parse(&fields.join(" ")).map_err(|_| ScheduleError::Never)
 }
 
 impl Field {
-    /// Parses the field into a bit set with one bit for each matching number.
-    fn read(&self, text: &str) -> Result<u64, ScheduleError> {
-        text.split(',').try_fold(0, |all, part| {
-            let (low, high, step) = self.part(part).ok_or_else(|| ScheduleError::Field {
-                field: self.name,
-                text: text.to_owned(),
-                low: *self.range.start(),
-                high: *self.range.end(),
-            })?;
-            if high < low {
-                return Err(ScheduleError::Backwards(part.to_owned()));
-            }
-            Ok((low..=high).step_by(step.into()).fold(all, |all: u64, it| all | 1 << it))
+    /// Returns the field in the spelling of `croner`, or an error that names the field, which those of `croner` do not.
+    fn check(self, text: &str) -> Result<String, ScheduleError> {
+        let is_range = |low: &str, high: &str| self.read(&format!("{low}-{high}")).is_some();
+        let is_backwards = |item: &&str| {
+            let range = item.split('/').next().and_then(|it| it.split_once('-'));
+            range.is_some_and(|(low, high)| !is_range(low, high) && is_range(high, low))
+        };
+        let Self { name, low, high } = self;
+        self.read(text).ok_or_else(|| match text.split(',').find(is_backwards) {
+            Some(item) => ScheduleError::Backwards(item.to_owned()),
+            None => ScheduleError::Field { field: name, text: text.to_owned(), low, high },
         })
     }
 
-    /// Parses one item of a list into its first number, last number and step.
-    fn part(&self, text: &str) -> Option<(u8, u8, u8)> {
-        let (range, step) = match text.split_once('/') {
-            Some((range, step)) => (range, Some(number(step).filter(|it| *it != 0)?)),
-            None => (text, None),
-        };
-        let (low, high) = match range.split_once('-') {
-            _ if range == "*" => (*self.range.start(), *self.range.end()),
-            Some((low, high)) => (self.number(low)?, self.number(high)?),
-            // `5/15` is 5, 20, 35 and 50.
-            None if step.is_some() => (self.number(range)?, *self.range.end()),
-            None => (self.number(range)?, self.number(range)?),
-        };
-        // At the end of a range such as `MON-SUN`, Sunday is 7.
-        let ends_on_sunday = self.names.first() == Some(&"sunday") && high == 0 && low != 0;
-        Some((low, if ends_on_sunday { 7 } else { high }, step.unwrap_or(1)))
+    /// Returns the field in the spelling of `croner`, if that accepts it.
+    fn read(self, text: &str) -> Option<String> {
+        let shorten = |text: String, name: &str| text.replace(name, &name[..3]);
+        let text = FULL_NAMES.split(' ').fold(text.to_ascii_uppercase(), shorten);
+        let items: Vec<_> = text.split(',').map(|it| self.with_explicit_end(it)).collect();
+        let text = items.join(",");
+        let alone = FIELDS.map(|it| if it == self { text.as_str() } else { "*" });
+        alone.join(" ").parse::<Cron>().is_ok().then_some(text)
     }
 
-    fn number(&self, text: &str) -> Option<u8> {
-        let is_named =
-            |it: &&str| text.eq_ignore_ascii_case(it) || text.eq_ignore_ascii_case(&it[..3]);
-        let named = self.names.iter().position(is_named);
-        let found = match named {
-            Some(at) => u8::try_from(at).ok()? + *self.range.start(),
-            None => number(text)?,
-        };
-        self.range.contains(&found).then_some(found)
+    /// Writes out the end of a range: the minutes `5/15` are `5-59/15`, and the days `5-0` are `5-7`.
+    fn with_explicit_end(self, item: &str) -> String {
+        let (range, step) = item.split_at(item.find('/').unwrap_or(item.len()));
+        let is_sunday = |day: &str| self == WEEKDAY && (day == "SUN" || day.parse() == Ok(0_u8));
+        match range.split_once('-') {
+            Some((low, high)) if is_sunday(high) => {
+                format!("{low}-{}{step}", if is_sunday(low) { 0 } else { 7 })
+            }
+            None if range != "*" && !step.is_empty() => format!("{range}-{}{step}", self.high),
+            _ => item.to_owned(),
+        }
     }
-}
-
-/// Replaces a nickname such as `@daily` with its five fields.
-fn expand(cron: &str) -> Result<&str, ScheduleError> {
-    if !cron.starts_with('@') {
-        return Ok(cron);
-    }
-    let found = NICKNAMES.iter().find(|it| it.0.eq_ignore_ascii_case(cron));
-    found.map(|it| it.1).ok_or_else(|| ScheduleError::Nickname(cron.to_owned()))
-}
-
-/// Parses a decimal number without a sign.
-fn number(text: &str) -> Option<u8> {
-    text.bytes().all(|it| it.is_ascii_digit()).then(|| text.parse().ok())?
 }
 
 fn time_zone(name: &str) -> Result<TimeZone, ScheduleError> {
@@ -357,6 +293,9 @@ mod tests {
             ("0 2 * * 5-0", "0 2 * * 5-7"),
             ("0 2 * * SUN-SUN", "0 2 * * 0"),
             ("0 2 * * MON-SUN/2", "0 2 * * 1,3,5,0"),
+            ("0 2 * * 0-SUN", "0 2 * * 0"),
+            ("0 2 * * 1/2", "0 2 * * 1,3,5,0"),
+            ("? 2 1 jan,July,SEPTEMBER ?", "* 2 1 1,7,9 *"),
             ("0 2 * March Monday-Friday", "0 2 * 3 1-5"),
             ("0\u{a0}2\t? * MON", "0 2 * * 1"),
         ] {
@@ -387,6 +326,35 @@ mod tests {
         );
     }
 
+    /// Compares both searches, from each quarter of an hour around a clock change, with a list of all slots.
+    #[test]
+    fn finds_nearest_slots_around_clock_changes() {
+        for (zone, change) in [
+            ("Europe/Berlin", "2026-03-29T01:00:00Z"),
+            ("Europe/Berlin", "2026-10-25T01:00:00Z"),
+            // These clocks change at midnight.
+            ("America/Santiago", "2024-09-08T04:00:00Z"),
+            ("America/Santiago", "2024-04-07T03:00:00Z"),
+            // These change by half an hour.
+            ("Australia/Lord_Howe", "2024-10-05T15:30:00Z"),
+            ("Australia/Lord_Howe", "2024-04-06T15:00:00Z"),
+        ] {
+            let change = parse_time(change);
+            for cron in ["30 2 * * *", "15 0,23 * * *", "*/25 * * * *", "10,45 2-3 * * *"] {
+                let schedule = Schedule::new(cron, zone).unwrap();
+                let (start, _) = schedule.local_times(change - 2 * 86_400).unwrap();
+                let slots = schedule.slots(start, Direction::Forward).map(|(_, at)| at);
+                let slots: Vec<_> = slots.take(400).collect();
+                for at in (-12..12).map(|it| change + it * 900) {
+                    let next = slots.iter().copied().filter(|it| at < *it).min();
+                    let last = slots.iter().copied().filter(|it| *it <= at).max();
+                    let found = (schedule.next(at), schedule.last(at));
+                    assert_eq!(found, (next, last), "{cron} in {zone} at {}", stamp(at));
+                }
+            }
+        }
+    }
+
     #[test]
     fn refuses_invalid_schedule() {
         let refused = |cron: &str, zone: &str| Schedule::new(cron, zone).unwrap_err().to_string();
@@ -403,6 +371,8 @@ mod tests {
             ("0 2 * 13 *", "\"13\" is not a valid month"),
             ("0 2 * * 8", "\"8\" is not a valid day of the week"),
             ("5-3 2 * * *", "the range \"5-3\" ends before it begins"),
+            ("0 2 * * monkey", "\"monkey\" is not a valid day of the week"),
+            ("0 2 * friday *", "\"friday\" is not a valid month"),
             ("*/0 2 * * *", "\"*/0\" is not a valid minute"),
             ("1, 2 * * *", "\"1,\" is not a valid minute"),
             ("+1 2 * * *", "\"+1\" is not a valid minute"),
