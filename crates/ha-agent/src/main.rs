@@ -19,9 +19,10 @@ mod tests;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
+use clap::Parser as _;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use self::options::{Subcommand, USAGE};
+use self::options::Subcommand;
 use self::server::FORMAT;
 use self::services::keepalived::{address_hook, probe};
 use self::services::{
@@ -34,32 +35,28 @@ fn main() -> ExitCode {
     let no_dump = Rlimit { current: Some(0), ..getrlimit(Resource::Core) };
     // Lowering a limit needs no privileges.
     let _ = setrlimit(Resource::Core, no_dump);
-    let ended = match options::parse(std::env::args_os().skip(1)) {
-        Some(Subcommand::Serve(options)) => server::serve(&options),
-        Some(Subcommand::Supervise(args)) => supervisor::supervise(&args),
-        Some(Subcommand::Launch(args)) => Err(supervisor::launch(&args)),
-        Some(Subcommand::Probe(args)) => probe::probe(&args),
-        Some(Subcommand::AwaitAddress(address)) => probe::await_address(address),
-        Some(Subcommand::Follow(args)) => address_hook::follow(&args),
-        Some(Subcommand::Nginx(args)) => Err(balancer::start_nginx(&args)),
-        Some(Subcommand::CheckBackends(args)) => balancer::monitor(&args),
-        Some(Subcommand::Backup(args)) => backup::stay(&args),
-        Some(Subcommand::Renew(settings, root)) => {
+    let ended = match Subcommand::parse() {
+        Subcommand::Serve(options) => server::serve(&options),
+        Subcommand::Supervise(args) => supervisor::supervise(&args),
+        Subcommand::Launch(args) => Err(supervisor::launch(&args)),
+        Subcommand::Probe(args) => probe::probe(&args),
+        Subcommand::AwaitAddress { address } => probe::await_address(address),
+        Subcommand::FollowAddress(args) => address_hook::follow(&args),
+        Subcommand::Nginx(args) => Err(balancer::start_nginx(&args)),
+        Subcommand::CheckBackends(args) => balancer::monitor(&args),
+        Subcommand::Backup(args) => backup::stay(&args),
+        Subcommand::RenewCertificates { settings, root } => {
             renewal::renew_certificates(&settings, root.as_deref())
         }
-        Some(Subcommand::Defragment(settings, root)) => {
+        Subcommand::Defragment { settings, root } => {
             defragmentation::run(&settings, root.as_deref())
         }
-        Some(Subcommand::EtcdProxy(args)) => proxy::run_for_etcd(&args),
-        Some(Subcommand::ApiProxy(args)) => proxy::run_for_api(&args),
-        Some(Subcommand::Answer(service)) => monitor::services::run(service),
-        Some(Subcommand::Watch(seconds)) => watchdog::watch(seconds),
-        Some(Subcommand::Version) => {
+        Subcommand::EtcdProxy(args) => proxy::run_for_etcd(&args),
+        Subcommand::ApiProxy(args) => proxy::run_for_api(&args),
+        Subcommand::Answer { service } => monitor::services::run(service),
+        Subcommand::Watch { seconds } => watchdog::watch(seconds),
+        Subcommand::Version => {
             writeln!(io::stdout(), "ha-agent {} format {FORMAT}", env!("CARGO_PKG_VERSION"))
-        }
-        None => {
-            report(USAGE);
-            return ExitCode::from(2);
         }
     };
     match ended {

@@ -1,120 +1,147 @@
-//! Parser of the agent's command line. Performs no I/O.
+//! The agent's command line. Units on hosts contain these spellings, so none of them may change.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::net::{IpAddr, SocketAddr};
+use std::num::ParseIntError;
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::time::Duration;
 
-/// Default time without a heartbeat after which the agent exits.
-const SILENCE: Duration = Duration::from_secs(30);
+use clap::builder::{PathBufValueParser, TypedValueParser};
+use clap::{Args, Parser};
+use formats::{defragmentation, renewal};
+use serde::de::DeserializeOwned;
 
-/// Default timeout of a probe. It is below one second, the interval at which keepalived runs the probe.
-const PROBE_LIMIT: Duration = Duration::from_millis(800);
-
-pub(super) const USAGE: &str = "\
-usage: ha-agent serve --nonce TEXT [--root DIRECTORY] [--binaries DIRECTORY] [--silence MILLISECONDS]
-       ha-agent supervise --unit NAME [--root DIRECTORY]
-       ha-agent launch PARENT OPEN-FILES PROGRAM [ARGUMENT…]
-       ha-agent probe --socket PATH [--limit MILLISECONDS]
-       ha-agent await-address ADDRESS
-       ha-agent follow-address ADDRESS PROGRAM [ARGUMENT…]
-       ha-agent nginx --config PATH --run DIRECTORY
-       ha-agent check-backends --config PATH --run DIRECTORY
-       ha-agent backup --settings PATH [--root DIRECTORY]
-       ha-agent renew-certificates SETTINGS [ROOT]
-       ha-agent defragment SETTINGS [ROOT]
-       ha-agent etcd-proxy SETTINGS-FILE STATE-DIRECTORY
-       ha-agent api-proxy SETTINGS-FILE PORT
-       ha-agent answer SERVICE-ADDRESS
-       ha-agent watch SECONDS
-       ha-agent --version
-
-The provider starts this program. It is not meant to be run by hand.
-";
-
-#[derive(Debug, PartialEq, Eq)]
+/// The provider starts this program. It is not meant to be run by hand.
+#[derive(Debug, PartialEq, Eq, Parser)]
+#[command(name = "ha-agent")]
 pub(super) enum Subcommand {
+    /// Answer the provider's calls.
     Serve(Options),
+    /// Keep a service running.
     Supervise(Supervised),
+    /// Replace this process with a program.
     Launch(Launch),
+    /// Check that a proxy is alive.
     Probe(Probe),
-    /// Wait until the host has this address.
-    AwaitAddress(IpAddr),
-    Follow(Follow),
+    /// Wait until the host has an address.
+    AwaitAddress { address: IpAddr },
+    /// Run a program when this host acquires an address.
+    FollowAddress(Follow),
     /// Replace this process with Nginx.
     Nginx(Balancer),
     /// Monitor the backends of a load balancer.
     CheckBackends(Balancer),
+    /// Take scheduled snapshots.
     Backup(BackupDaemon),
     /// Renew certificates, optionally below the root directory of a local host.
-    Renew(Box<formats::renewal::Settings>, Option<PathBuf>),
+    RenewCertificates {
+        #[arg(value_parser = json::<Box<renewal::Settings>>)]
+        settings: Box<renewal::Settings>,
+        #[arg(value_parser = absolute_path())]
+        root: Option<PathBuf>,
+    },
     /// Defragment the etcd member when it is due, optionally below the root directory of a local host.
-    Defragment(Box<formats::defragmentation::Settings>, Option<PathBuf>),
+    Defragment {
+        #[arg(value_parser = json::<Box<defragmentation::Settings>>)]
+        settings: Box<defragmentation::Settings>,
+        #[arg(value_parser = absolute_path())]
+        root: Option<PathBuf>,
+    },
+    /// Connect an API server to etcd.
     EtcdProxy(EtcdProxy),
+    /// Connect a node to the API servers.
     ApiProxy(ApiProxy),
-    /// Tell load balancers whether this host reaches the Service at this address.
-    Answer(SocketAddr),
-    /// Kill the parent process if it gives no sign of life for this many seconds.
-    Watch(u32),
+    /// Tell load balancers whether this host reaches the Service at an address.
+    Answer { service: SocketAddr },
+    /// Kill the parent process if it gives no sign of life for a time.
+    Watch { seconds: u32 },
+    /// Print the version.
+    #[command(long_flag = "version")]
     Version,
 }
 
-/// Arguments of `supervise`, which keeps a service running.
-#[derive(Debug, PartialEq, Eq)]
+/// Arguments of `supervise`.
+#[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct Supervised {
+    #[arg(long, value_parser = absolute_path())]
     pub(super) root: Option<PathBuf>,
     /// Unit name with its suffix, such as `etcd.service`.
+    #[arg(long)]
     pub(super) unit: String,
 }
 
-/// Arguments of `launch`, which replaces this process with a program.
-#[derive(Debug, PartialEq, Eq)]
+/// Arguments of `launch`.
+#[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct Launch {
     /// Process ID of the expected parent. The program starts only under this parent, and does not outlive it.
     pub(super) parent: i32,
     /// Limit on open files. 0 keeps the inherited limit.
     pub(super) open_files: u64,
-    pub(super) program: OsString,
-    pub(super) arguments: Vec<OsString>,
+    #[command(flatten)]
+    pub(super) command: CommandLine,
 }
 
-/// Arguments of `probe`, which checks that a proxy is alive.
-#[derive(Debug, PartialEq, Eq)]
+/// The command line of another program.
+#[derive(Debug, PartialEq, Eq, Args)]
+pub(super) struct CommandLine {
+    /// The program and its arguments.
+    // As separate fields, they would lose a `--` or `--help` that directly follows the program.
+    #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
+    pub(super) words: Vec<OsString>,
+}
+
+impl CommandLine {
+    pub(super) fn program(&self) -> &OsStr {
+        self.words.first().map(OsString::as_os_str).unwrap_or_default()
+    }
+
+    pub(super) fn arguments(&self) -> &[OsString] {
+        self.words.get(1..).unwrap_or_default()
+    }
+}
+
+/// Arguments of `probe`.
+#[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct Probe {
     /// Unix socket on which the proxy answers.
+    #[arg(long)]
     pub(super) socket: PathBuf,
-    /// Timeout after which the proxy counts as dead.
+    /// Milliseconds after which the proxy counts as dead. The default is below one second, the interval at which keepalived runs the probe.
+    #[arg(long, default_value = "800", value_parser = milliseconds)]
     pub(super) limit: Duration,
 }
 
-/// Arguments of `follow-address`, which runs a program when this host acquires an address.
-#[derive(Debug, PartialEq, Eq)]
+/// Arguments of `follow-address`.
+#[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct Follow {
     pub(super) address: IpAddr,
-    pub(super) program: PathBuf,
-    pub(super) arguments: Vec<OsString>,
+    #[command(flatten)]
+    pub(super) command: CommandLine,
 }
 
 /// Arguments of `nginx` and `check-backends`. Paths already include the root directory of a local host.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct Balancer {
     /// Configuration file that lists all backends.
+    #[arg(long)]
     pub(super) config: PathBuf,
     /// Runtime directory.
+    #[arg(long)]
     pub(super) run: PathBuf,
 }
 
-/// Arguments of `backup`, which takes scheduled snapshots.
-#[derive(Debug, PartialEq, Eq)]
+/// Arguments of `backup`.
+#[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct BackupDaemon {
+    #[arg(long, value_parser = absolute_path())]
     pub(super) root: Option<PathBuf>,
     /// Path of the settings file. It already includes the root directory of a local host.
+    #[arg(long)]
     pub(super) settings: PathBuf,
 }
 
-/// Arguments of `etcd-proxy`, which connects an API server to etcd. Paths already include the root directory of a local host.
-#[derive(Debug, PartialEq, Eq)]
+/// Arguments of `etcd-proxy`. Paths already include the root directory of a local host.
+#[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct EtcdProxy {
     /// The settings file.
     pub(super) settings: PathBuf,
@@ -122,8 +149,8 @@ pub(super) struct EtcdProxy {
     pub(super) state: PathBuf,
 }
 
-/// Arguments of `api-proxy`, which connects a node to the API servers.
-#[derive(Debug, PartialEq, Eq)]
+/// Arguments of `api-proxy`.
+#[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct ApiProxy {
     /// The settings file.
     pub(super) settings: PathBuf,
@@ -131,162 +158,55 @@ pub(super) struct ApiProxy {
     pub(super) port: u16,
 }
 
-/// Arguments of `serve`, which answers the provider's calls.
-#[derive(Debug, PartialEq, Eq)]
+/// Arguments of `serve`.
+#[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct Options {
     /// Marker in the agent's first output line, by which the client finds that line after any output of a login script.
+    #[arg(long, value_parser = nonce)]
     pub(super) nonce: String,
     /// Directory that acts as the file system root of a local host.
+    #[arg(long, value_parser = absolute_path())]
     pub(super) root: Option<PathBuf>,
     /// Directory for binaries on the host.
+    #[arg(long)]
     pub(super) binaries: Option<String>,
+    /// Milliseconds without a heartbeat after which the agent exits.
+    #[arg(long = "silence", default_value = "30000", value_parser = milliseconds)]
     pub(super) client_silence: Duration,
 }
 
-/// Parses the arguments that follow the program name. Returns `None` if they are invalid.
-pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Subcommand> {
-    let mut arguments = arguments.into_iter();
-    match arguments.next()?.to_str()? {
-        "--version" if arguments.next().is_none() => return Some(Subcommand::Version),
-        "serve" => {}
-        "supervise" => return supervised(arguments).map(Subcommand::Supervise),
-        "probe" => return probed(arguments).map(Subcommand::Probe),
-        "await-address" => return only(arguments).map(Subcommand::AwaitAddress),
-        "answer" => return only(arguments).map(Subcommand::Answer),
-        "watch" => return only(arguments).map(Subcommand::Watch),
-        "follow-address" => {
-            let address = arguments.next()?.to_str()?.parse().ok()?;
-            let (program, arguments) = (arguments.next()?.into(), arguments.collect());
-            return Some(Subcommand::Follow(Follow { address, program, arguments }));
-        }
-        "nginx" => return balancer(arguments).map(Subcommand::Nginx),
-        "check-backends" => return balancer(arguments).map(Subcommand::CheckBackends),
-        "backup" => return backup_daemon(arguments).map(Subcommand::Backup),
-        "renew-certificates" => {
-            let settings = serde_json::from_str(arguments.next()?.to_str()?).ok()?;
-            return with_root(arguments, |root| Subcommand::Renew(Box::new(settings), root));
-        }
-        "defragment" => {
-            let settings = serde_json::from_str(arguments.next()?.to_str()?).ok()?;
-            return with_root(arguments, |root| Subcommand::Defragment(Box::new(settings), root));
-        }
-        "etcd-proxy" => {
-            let (settings, state) = (arguments.next()?.into(), arguments.next()?.into());
-            let proxy = Subcommand::EtcdProxy(EtcdProxy { settings, state });
-            return arguments.next().is_none().then_some(proxy);
-        }
-        "api-proxy" => {
-            let (settings, port) =
-                (arguments.next()?.into(), arguments.next()?.to_str()?.parse().ok()?);
-            return arguments
-                .next()
-                .is_none()
-                .then_some(Subcommand::ApiProxy(ApiProxy { settings, port }));
-        }
-        "launch" => {
-            let mut number = || arguments.next()?.into_string().ok();
-            let (parent, open_files) = (number()?.parse().ok()?, number()?.parse().ok()?);
-            let (program, arguments) = (arguments.next()?, arguments.collect());
-            return Some(Subcommand::Launch(Launch { parent, open_files, program, arguments }));
-        }
-        _ => return None,
-    }
-    let (nonce, root, binaries) = (String::new(), None, None);
-    let mut options = Options { nonce, root, binaries, client_silence: SILENCE };
-    while let Some(name) = arguments.next() {
-        let value = arguments.next()?;
-        match name.to_str()? {
-            "--nonce" => options.nonce = value.into_string().ok()?,
-            "--root" => options.root = Some(value.into()),
-            "--binaries" => options.binaries = Some(value.into_string().ok()?),
-            "--silence" => {
-                options.client_silence = Duration::from_millis(value.to_str()?.parse().ok()?);
-            }
-            _ => return None,
-        }
-    }
-    let is_nonce = (8..=64).contains(&options.nonce.len())
-        && options.nonce.bytes().all(|it| it.is_ascii_alphanumeric());
-    (is_nonce && is_root(options.root.as_ref())).then_some(Subcommand::Serve(options))
+fn absolute_path() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new()
+        .try_map(|path| if path.is_absolute() { Ok(path) } else { Err("the path is not absolute") })
 }
 
-/// Parses the only argument of a subcommand.
-fn only<T: FromStr>(mut arguments: impl Iterator<Item = OsString>) -> Option<T> {
-    let value = arguments.next()?.to_str()?.parse().ok()?;
-    arguments.next().is_none().then_some(value)
+fn milliseconds(text: &str) -> Result<Duration, ParseIntError> {
+    text.parse().map(Duration::from_millis)
 }
 
-/// Completes a subcommand whose last, optional argument is the root directory of a local host.
-fn with_root(
-    mut arguments: impl Iterator<Item = OsString>,
-    subcommand: impl FnOnce(Option<PathBuf>) -> Subcommand,
-) -> Option<Subcommand> {
-    let root = arguments.next().map(PathBuf::from);
-    (is_root(root.as_ref()) && arguments.next().is_none()).then(|| subcommand(root))
+fn json<T: DeserializeOwned>(text: &str) -> serde_json::Result<T> {
+    serde_json::from_str(text)
 }
 
-fn supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<Supervised> {
-    let (mut root, mut unit) = (None, None);
-    while let Some(name) = arguments.next() {
-        let value = arguments.next()?;
-        match name.to_str()? {
-            "--root" => root = Some(PathBuf::from(value)),
-            "--unit" => unit = Some(value.into_string().ok()?),
-            _ => return None,
-        }
-    }
-    is_root(root.as_ref()).then_some(Supervised { root, unit: unit? })
-}
-
-fn backup_daemon(mut arguments: impl Iterator<Item = OsString>) -> Option<BackupDaemon> {
-    let (mut root, mut settings) = (None, None);
-    while let Some(name) = arguments.next() {
-        let value = arguments.next()?;
-        match name.to_str()? {
-            "--root" => root = Some(PathBuf::from(value)),
-            "--settings" => settings = Some(PathBuf::from(value)),
-            _ => return None,
-        }
-    }
-    is_root(root.as_ref()).then_some(BackupDaemon { root, settings: settings? })
-}
-
-fn balancer(mut arguments: impl Iterator<Item = OsString>) -> Option<Balancer> {
-    let (mut config, mut run) = (None, None);
-    while let Some(name) = arguments.next() {
-        let value = Some(PathBuf::from(arguments.next()?));
-        match name.to_str()? {
-            "--config" => config = value,
-            "--run" => run = value,
-            _ => return None,
-        }
-    }
-    Some(Balancer { config: config?, run: run? })
-}
-
-fn probed(mut arguments: impl Iterator<Item = OsString>) -> Option<Probe> {
-    let (mut socket, mut limit) = (None, PROBE_LIMIT);
-    while let Some(name) = arguments.next() {
-        let value = arguments.next()?;
-        match name.to_str()? {
-            "--socket" => socket = Some(PathBuf::from(value)),
-            "--limit" => limit = Duration::from_millis(value.to_str()?.parse().ok()?),
-            _ => return None,
-        }
-    }
-    Some(Probe { socket: socket?, limit })
-}
-
-fn is_root(root: Option<&PathBuf>) -> bool {
-    root.is_none_or(|it| it.is_absolute())
+fn nonce(text: &str) -> Result<String, &'static str> {
+    let is_nonce =
+        (8..=64).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_alphanumeric());
+    is_nonce.then(|| text.to_owned()).ok_or("a nonce has 8 to 64 letters and digits")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const SILENCE: Duration = Duration::from_secs(30);
+    const PROBE_LIMIT: Duration = Duration::from_millis(800);
+
     fn given(line: &str) -> Option<Subcommand> {
-        parse(line.split_whitespace().map(OsString::from))
+        Subcommand::try_parse_from(format!("ha-agent {line}").split_whitespace()).ok()
+    }
+
+    fn command(line: &str) -> CommandLine {
+        CommandLine { words: line.split(' ').map(OsString::from).collect() }
     }
 
     #[test]
@@ -318,12 +238,7 @@ mod tests {
             given("supervise --unit a.service --root /r"),
             Some(Subcommand::Supervise(args))
         );
-        let args = Launch {
-            parent: 7,
-            open_files: 0,
-            program: "/bin/x".into(),
-            arguments: vec!["--root".into(), "--".into()],
-        };
+        let args = Launch { parent: 7, open_files: 0, command: command("/bin/x --root --") };
         assert_eq!(given("launch 7 0 /bin/x --root --"), Some(Subcommand::Launch(args)));
         let args = BackupDaemon { root: Some("/r".into()), settings: "/r/etc/x.json".into() };
         assert_eq!(
@@ -333,28 +248,52 @@ mod tests {
         let probe = |limit| Some(Subcommand::Probe(Probe { socket: "/run/x".into(), limit }));
         assert_eq!(given("probe --socket /run/x"), probe(PROBE_LIMIT));
         assert_eq!(given("probe --limit 5 --socket /run/x"), probe(Duration::from_millis(5)));
-        let follow = Follow {
-            address: [10, 0, 0, 100].into(),
-            program: "/bin/x".into(),
-            arguments: vec!["--run".into()],
-        };
+        let follow = Follow { address: [10, 0, 0, 100].into(), command: command("/bin/x --run") };
         let line = "follow-address 10.0.0.100 /bin/x --run";
-        assert_eq!(given(line), Some(Subcommand::Follow(follow)));
+        assert_eq!(given(line), Some(Subcommand::FollowAddress(follow)));
         let nginx = || Balancer { config: "/etc/x".into(), run: "/run/x".into() };
         let (nginx, watched) = (Subcommand::Nginx(nginx()), Subcommand::CheckBackends(nginx()));
         assert_eq!(given("nginx --config /etc/x --run /run/x"), Some(nginx));
         assert_eq!(given("check-backends --run /run/x --config /etc/x"), Some(watched));
-        let awaited = Subcommand::AwaitAddress([10, 0, 0, 11].into());
+        let awaited = Subcommand::AwaitAddress { address: [10, 0, 0, 11].into() };
         assert_eq!(given("await-address 10.0.0.11"), Some(awaited));
+    }
+
+    #[test]
+    fn parses_positional_arguments() {
+        let etcd = EtcdProxy { settings: "/etc/x".into(), state: "/var/x".into() };
+        assert_eq!(given("etcd-proxy /etc/x /var/x"), Some(Subcommand::EtcdProxy(etcd)));
+        let api = ApiProxy { settings: "/etc/x".into(), port: 7445 };
+        assert_eq!(given("api-proxy /etc/x 7445"), Some(Subcommand::ApiProxy(api)));
+        let service = ([10, 96, 0, 1], 443).into();
+        assert_eq!(given("answer 10.96.0.1:443"), Some(Subcommand::Answer { service }));
+        assert_eq!(given("watch 20"), Some(Subcommand::Watch { seconds: 20 }));
+        let settings = r#"{"lock":"x","lifetime":60,"certificates":[["/a.crt","/ca"]],"endpoints":[],"credentials":["/a","/b","/c"]}"#;
+        let renewal = given(&format!("renew-certificates {settings} /r"));
+        assert!(matches!(renewal, Some(Subcommand::RenewCertificates { root: Some(_), .. })));
+    }
+
+    #[test]
+    fn passes_arguments_of_program_unchanged() {
+        for line in ["/bin/x", "/bin/x -- a", "/bin/x --help", "/bin/x -h --version"] {
+            let Some(Subcommand::FollowAddress(follow)) =
+                given(&format!("follow-address ::1 {line}"))
+            else {
+                panic!("{line}")
+            };
+            assert_eq!(follow.command, command(line));
+            assert_eq!(follow.command.program(), "/bin/x");
+            assert_eq!(follow.command.arguments(), &command(line).words[1..]);
+        }
     }
 
     #[test]
     fn parses_defragmentation_settings() {
         let settings = r#"{"policy":{"schedule":"@daily","time_zone":"UTC","min_free_percent":40},"locks":["x"],"endpoint":"10.0.0.1:2379","credentials":["/a","/b","/c"],"data_dir":"/d"}"#;
         let with = |rest: &str| given(&format!("defragment {settings} {rest}"));
-        let Some(Subcommand::Defragment(found, root)) = with("/r") else { panic!() };
+        let Some(Subcommand::Defragment { settings: found, root }) = with("/r") else { panic!() };
         assert_eq!((found.policy.min_free_percent, root), (40, Some("/r".into())));
-        assert!(matches!(with(""), Some(Subcommand::Defragment(_, None))));
+        assert!(matches!(with(""), Some(Subcommand::Defragment { root: None, .. })));
         assert_eq!((with("r"), with("/r /s"), given("defragment {}")), (None, None, None));
     }
 

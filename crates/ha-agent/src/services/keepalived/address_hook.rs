@@ -83,8 +83,8 @@ async fn run(
 ) -> Result<(), AgentError> {
     let gone = watch::Sender::new(false);
     let call = Call {
-        program: args.program.clone(),
-        arguments: args.arguments.clone(),
+        program: args.command.program().into(),
+        arguments: args.command.arguments().to_vec(),
         input: Bytes::new(),
         limit: LIMIT,
         until: Bytes::new(),
@@ -100,7 +100,7 @@ async fn run(
         never = watch => never,
     };
     log(&String::from_utf8_lossy(&ended.stdout));
-    let ended = ended.success(&format!("run {}", args.program.display()))?;
+    let ended = ended.success(&format!("run {}", args.command.program().display()))?;
     log(&String::from_utf8_lossy(&ended.stderr));
     Ok(())
 }
@@ -115,12 +115,13 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
+    use crate::options::CommandLine;
 
     const SOON: Duration = Duration::from_millis(5);
 
     fn sh(script: &str, log: &Path) -> Follow {
-        let arguments = ["-c", script, log.to_str().unwrap()].map(Into::into).to_vec();
-        Follow { address: [192, 0, 2, 1].into(), program: "/bin/sh".into(), arguments }
+        let words = ["/bin/sh", "-c", script, log.to_str().unwrap()].map(Into::into).to_vec();
+        Follow { address: [192, 0, 2, 1].into(), command: CommandLine { words } }
     }
 
     async fn wait_for(log: &Path, text: &str) {

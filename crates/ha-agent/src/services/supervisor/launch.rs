@@ -18,8 +18,11 @@ pub(crate) fn launch(args: &Launch) -> io::Error {
     if let Err(error) = prepare(args) {
         return error;
     }
-    let error = Command::new(&args.program).args(&args.arguments).exec();
-    io::Error::new(error.kind(), format!("cannot run {}: {error}", args.program.display()))
+    let error = Command::new(args.command.program()).args(args.command.arguments()).exec();
+    io::Error::new(
+        error.kind(),
+        format!("cannot run {}: {error}", args.command.program().display()),
+    )
 }
 
 fn prepare(args: &Launch) -> io::Result<()> {
