@@ -1,4 +1,4 @@
-//! A minimal YAML reader for inspecting user-supplied files, and a writer for generated configuration. The reader also accepts JSON.
+//! A reader of YAML and JSON by the rules of Kubernetes (ADR 0042), and a writer for generated configuration.
 
 mod json;
 mod tabs;
@@ -9,7 +9,7 @@ use std::iter::{once, repeat};
 
 use granit_parser::{ErrorKind, Event, Parser, ScanError, StrInput, StructureStyle};
 
-pub use self::json::to_json;
+pub use self::json::{documents, to_json};
 use self::tabs::LeadingTabs;
 
 /// Maximum size of a document in bytes, also with its aliases expanded. A host's record, which holds the configured
@@ -19,7 +19,7 @@ pub const MAX_BYTES: usize = 1 << 20;
 /// Maximum nesting of sequences and mappings.
 pub const MAX_DEPTH: usize = 100;
 
-/// A YAML value without tags or types: a number is kept as its text.
+/// A value of a generated document, whose scalars are all strings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Node {
     /// A scalar.
@@ -66,27 +66,6 @@ pub enum YamlError {
 }
 
 impl Node {
-    /// Returns true for an empty or null scalar.
-    pub fn is_empty(&self) -> bool {
-        matches!(self, Self::Text(it) if ["", "~", "null"].contains(&it.as_str()))
-    }
-
-    /// Returns the value of a field, if this is a mapping that has it.
-    pub fn field(&self, name: &str) -> Option<&Self> {
-        let Self::Map(entries) = self else { return None };
-        entries.iter().find(|it| it.0 == name).map(|it| &it.1)
-    }
-
-    /// Returns the items of a sequence, or an empty slice for any other node.
-    pub fn items(&self) -> &[Self] {
-        if let Self::List(items) = self { items } else { &[] }
-    }
-
-    /// Returns the text of a scalar.
-    pub fn text(&self) -> Option<&str> {
-        if let Self::Text(text) = self { Some(text) } else { None }
-    }
-
     /// Renders the node as a document. Scalar values are quoted, so that any content stays one string. Keys are not quoted.
     pub fn print(&self) -> String {
         self.lines().into_iter().flat_map(|it| [it, "\n".to_owned()]).collect()
@@ -148,25 +127,6 @@ pub(crate) fn quoted(text: &str) -> String {
     quoted
 }
 
-/// Parses all documents in a text.
-///
-/// # Errors
-/// The text is not valid YAML, exceeds a limit, or uses an unsupported construct.
-pub fn parse(text: &str) -> Result<Vec<Node>, YamlError> {
-    check_size(text)?;
-    let spaced = spaced_lines(text);
-    let mut reader = Reader::new(text, &spaced);
-    let mut documents = Vec::new();
-    loop {
-        match reader.next()? {
-            Event::StreamEnd { .. } => return Ok(documents),
-            Event::StreamStart { .. } | Event::DocumentStart { .. } | Event::DocumentEnd { .. } => {
-            }
-            event => documents.push(reader.node(event)?),
-        }
-    }
-}
-
 /// Checks only the size limit.
 ///
 /// # Errors
@@ -207,7 +167,7 @@ struct Reader<'a> {
     events: Parser<'a, StrInput<'a>>,
     /// Lines in which no node may begin outside brackets.
     tabbed: BTreeSet<usize>,
-    /// Tabs in other lines, which only [`to_json`] checks.
+    /// Tabs in other lines.
     leading_tabs: LeadingTabs,
     /// Number of open brackets.
     flow: usize,
@@ -220,7 +180,7 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// Creates a reader of `spaced`, which is the result of [`spaced_lines`] for `text`.
     fn new(text: &str, spaced: &'a str) -> Self {
-        let (events, leading_tabs) = (Parser::new_from_str(spaced), LeadingTabs::default());
+        let (events, leading_tabs) = (Parser::new_from_str(spaced), LeadingTabs::new(text));
         Self {
             text: spaced,
             events,
@@ -287,41 +247,6 @@ impl<'a> Reader<'a> {
         }
         syntax
     }
-
-    fn node(&mut self, event: Event<'a>) -> Result<Node, YamlError> {
-        match event {
-            Event::Scalar { value, .. } => Ok(Node::Text(value.into_owned())),
-            Event::SequenceStart { .. } => {
-                let mut items = Vec::new();
-                loop {
-                    match self.next()? {
-                        Event::SequenceEnd { .. } => return Ok(Node::List(items)),
-                        event => items.push(self.node(event)?),
-                    }
-                }
-            }
-            Event::MappingStart { .. } => {
-                let (mut entries, mut keys) = (Vec::new(), BTreeSet::new());
-                loop {
-                    let key = match self.next()? {
-                        Event::MappingEnd { .. } => return Ok(Node::Map(entries)),
-                        event => self.node(event)?,
-                    };
-                    let Node::Text(key) = key else {
-                        return Err(YamlError::Unsupported("a mapping key is not a string"));
-                    };
-                    if !keys.insert(key.clone()) {
-                        return Err(YamlError::Unsupported("a mapping has a duplicate key"));
-                    }
-                    let event = self.next()?;
-                    entries.push((key, self.node(event)?));
-                }
-            }
-            _ => Err(YamlError::Unsupported(
-                "aliases (`*name`) are not supported: replace the alias with its value",
-            )),
-        }
-    }
 }
 
 #[cfg(test)]
@@ -330,12 +255,10 @@ mod tests {
 
     #[test]
     fn reads_what_it_prints() {
-        let text = |it: &str| Node::Text(it.to_owned());
-        let inner = Node::Map(vec![
-            ("a".to_owned(), text("x: \"y\" \\ # z\n\t\u{85}\u{2028}é")),
-            ("b".to_owned(), Node::List(vec![text("1"), text("")])),
-        ]);
-        let node = Node::Map(vec![("c".to_owned(), Node::List(vec![inner.clone(), inner]))]);
-        assert_eq!(parse(&node.print()), Ok(vec![node]));
+        let odd = "x: \"y\" \\ # z\n\t\u{85}\u{2028}é";
+        let inner = map([("a", Some(text(odd))), ("b", list(["1", ""].into_iter().map(text)))]);
+        let node = map([("c", Some(Node::List(vec![inner.clone(), inner])))]);
+        let inner = serde_json::json!({"a": odd, "b": ["1", ""]});
+        assert_eq!(documents(&node.print()), Ok(vec![serde_json::json!({"c": [inner, inner]})]));
     }
 }

@@ -121,17 +121,10 @@ async fn open_api(host: &Host, pods: &[StaticPod]) -> Result<Api, String> {
         Some(SocketAddr::new(it.flag("advertise-address")?.parse().ok()?, port))
     });
     let address = address.ok_or("no manifest has its --advertise-address")?;
-    let kubeconfig = yaml::parse(&text(host, ADMIN).await?).map_err(|it| it.to_string())?;
+    let kubeconfig = yaml::to_json(&text(host, ADMIN).await?).map_err(|it| it.to_string())?;
     let embedded = |list: &str, item: &str, name: &str| {
         let decoded = || {
-            let encoded = kubeconfig
-                .first()?
-                .field(list)?
-                .items()
-                .first()?
-                .field(item)?
-                .field(name)?
-                .text()?;
+            let encoded = kubeconfig[list][0][item][name].as_str()?;
             String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()
         };
         decoded().ok_or_else(|| format!("the file has no {name}"))

@@ -1,12 +1,12 @@
 //! Conversion of YAML to JSON by the rules of `sigs.k8s.io/yaml`, which Kubernetes applies before it decodes a file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use formats::text::decode;
 use granit_parser::{Event, ScalarStyle, Tag};
 use serde_json::{Map, Value};
 
-use super::{LeadingTabs, MAX_BYTES, MAX_DEPTH, Reader, YamlError, check_size, spaced_lines};
+use super::{MAX_BYTES, MAX_DEPTH, Reader, YamlError, check_size, spaced_lines};
 
 const TRUE: [&str; 11] = ["y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON"];
 const FALSE: [&str; 11] =
@@ -19,19 +19,42 @@ const NULL: [&str; 5] = ["", "~", "null", "Null", "NULL"];
 /// # Errors
 /// The text is not valid YAML, or exceeds [`MAX_BYTES`] or [`MAX_DEPTH`] with its aliases expanded.
 pub fn to_json(text: &str) -> Result<Value, YamlError> {
+    Ok(read(text, Extent::Effective)?.pop().unwrap_or_default())
+}
+
+/// Reads all documents like [`to_json`], for a caller that must not overlook any value.
+///
+/// # Errors
+/// As for [`to_json`], or a mapping has a key twice.
+pub fn documents(text: &str) -> Result<Vec<Value>, YamlError> {
+    read(text, Extent::Complete)
+}
+
+/// The part of a text that is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    /// The first document, and the last of two equal keys.
+    Effective,
+    /// All documents. Two equal keys are an error.
+    Complete,
+}
+
+fn read(text: &str, extent: Extent) -> Result<Vec<Value>, YamlError> {
     check_size(text)?;
     let text = decode(text).replace("\r\n", "\n").replace('\r', "\n");
     let spaced = spaced_lines(&text);
-    let mut reader = Reader::new(&text, &spaced);
-    reader.leading_tabs = LeadingTabs::new(&text);
-    let mut converter = Converter { reader, anchors: BTreeMap::new(), size: 0, deepest: 0 };
-    loop {
+    let reader = Reader::new(&text, &spaced);
+    let mut converter = Converter { reader, extent, anchors: BTreeMap::new(), size: 0, deepest: 0 };
+    let mut documents = Vec::new();
+    while extent == Extent::Complete || documents.is_empty() {
         match converter.reader.next()? {
-            Event::StreamStart { .. } | Event::DocumentStart { .. } => {}
-            Event::StreamEnd { .. } => return Ok(Value::Null),
-            event => return converter.value(event),
+            Event::StreamStart { .. } | Event::DocumentStart { .. } | Event::DocumentEnd { .. } => {
+            }
+            Event::StreamEnd { .. } => break,
+            event => documents.push(converter.value(event)?),
         }
     }
+    Ok(documents)
 }
 
 /// A value that aliases can refer to.
@@ -43,6 +66,7 @@ struct Anchored {
 
 struct Converter<'a> {
     reader: Reader<'a>,
+    extent: Extent,
     anchors: BTreeMap<usize, Anchored>,
     /// Expanded size so far: the bytes of all scalars, and at least one byte for each value.
     size: usize,
@@ -102,7 +126,7 @@ impl<'a> Converter<'a> {
 
     fn mapping(&mut self) -> Result<Value, YamlError> {
         self.size += 1;
-        let mut fields = Map::new();
+        let (mut fields, mut keys) = (Map::new(), BTreeSet::new());
         loop {
             let event = self.reader.next()?;
             let is_merge = match &event {
@@ -117,6 +141,9 @@ impl<'a> Converter<'a> {
                 }
                 key => key.to_string(),
             };
+            if self.extent == Extent::Complete && !keys.insert(key.clone()) {
+                return Err(YamlError::Unsupported("a mapping has a duplicate key"));
+            }
             let event = self.reader.next()?;
             match self.value(event)? {
                 // Earlier mappings of a list take precedence.
@@ -210,6 +237,13 @@ mod tests {
         assert_eq!(to_json(text), Ok(expected));
         assert_eq!(to_json("# Nothing.\n"), Ok(Value::Null));
         assert!(to_json("a: &a [*a]").is_err());
+    }
+
+    #[test]
+    fn overlooks_no_value_of_documents() {
+        assert_eq!(documents("a: 1\n---\na: 2\n"), Ok(vec![json!({"a": 1}), json!({"a": 2})]));
+        let duplicate = YamlError::Unsupported("a mapping has a duplicate key");
+        assert_eq!(documents("a: 1\na: 2\n"), Err(duplicate));
     }
 
     #[test]

@@ -1,7 +1,9 @@
 //! The parser of an API server's encryption configuration.
 
+use serde_json::Value;
+
 use crate::control_plane::{EncryptionKey, Kms, NamedKey};
-use crate::yaml::{self, Node};
+use crate::yaml;
 
 /// The parsed content of an encryption configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,9 +28,9 @@ impl EncryptionFile {
     pub fn parse(content: &[u8]) -> Result<Self, String> {
         let text =
             std::str::from_utf8(content).map_err(|_| "the file is not valid UTF-8".to_owned())?;
-        let documents = yaml::parse(&formats::text::decode(text)).map_err(|it| it.to_string())?;
+        let documents = yaml::documents(text).map_err(|it| it.to_string())?;
         let mut found = Self::default();
-        for document in documents.iter().filter(|it| !it.is_empty()) {
+        for document in documents.iter().filter(|it| !it.is_null()) {
             let [_, _, resources] = fields(document, ["apiVersion", "kind", "resources"])?;
             for resource in list(resources, "resources")? {
                 found.read_resource(resource)?;
@@ -37,7 +39,7 @@ impl EncryptionFile {
         Ok(found)
     }
 
-    fn read_resource(&mut self, resource: &Node) -> Result<(), String> {
+    fn read_resource(&mut self, resource: &Value) -> Result<(), String> {
         let [names, providers] = fields(resource, ["resources", "providers"])?;
         let names = list(names, "resources")?.iter().map(text).collect::<Result<Vec<_>, _>>()?;
         let others: Vec<_> = names.iter().filter(|it| *it != "secrets").cloned().collect();
@@ -45,7 +47,7 @@ impl EncryptionFile {
         self.has_resources = true;
         let mut encrypts = false;
         for provider in list(providers, "providers")? {
-            let Node::Map(provider) = provider else {
+            let Value::Object(provider) = provider else {
                 return Err("a provider is not a mapping".to_owned());
             };
             for (name, settings) in provider {
@@ -62,13 +64,11 @@ impl EncryptionFile {
         Ok(())
     }
 
-    fn read_provider(&mut self, provider: &str, settings: &Node) -> Result<(), String> {
+    fn read_provider(&mut self, provider: &str, settings: &Value) -> Result<(), String> {
         match provider {
             "identity" => {}
             "kms"
-                if settings
-                    .field("name")
-                    .is_some_and(|it| text(it).as_deref() == Ok(Kms::NAME)) =>
+                if settings.get("name").is_some_and(|it| text(it).as_deref() == Ok(Kms::NAME)) =>
             {
                 self.has_kms = true;
             }
@@ -83,7 +83,7 @@ impl EncryptionFile {
                 }
             }
             other => {
-                let name = settings.field("name").and_then(|it| text(it).ok());
+                let name = settings.get("name").and_then(|it| text(it).ok());
                 let name = name.map(|it| format!(" {it:?}")).unwrap_or_default();
                 self.others.push(format!("provider {other}{name}"));
             }
@@ -117,31 +117,32 @@ impl EncryptionFile {
 
 /// Returns the values of the named fields. Rejects any other field, as Kubernetes does, because its meaning is unknown.
 fn fields<'a, const N: usize>(
-    of: &'a Node,
+    of: &'a Value,
     names: [&str; N],
-) -> Result<[Option<&'a Node>; N], String> {
-    let Node::Map(entries) = of else {
+) -> Result<[Option<&'a Value>; N], String> {
+    let Value::Object(entries) = of else {
         return Err(format!("expected a mapping with the fields {}", names.join(", ")));
     };
     if let Some((name, _)) = entries.iter().find(|it| !names.contains(&it.0.as_str())) {
         return Err(format!("unknown field {name:?}"));
     }
-    Ok(names.map(|it| of.field(it)))
+    Ok(names.map(|it| of.get(it)))
 }
 
-fn list<'a>(value: Option<&'a Node>, name: &str) -> Result<&'a [Node], String> {
+fn list<'a>(value: Option<&'a Value>, name: &str) -> Result<&'a [Value], String> {
     match value {
-        Some(Node::List(items)) => Ok(items),
-        None => Ok(&[]),
-        Some(it) if it.is_empty() => Ok(&[]),
+        Some(Value::Array(items)) => Ok(items),
+        None | Some(Value::Null) => Ok(&[]),
         Some(_) => Err(format!("{name} is not a list")),
     }
 }
 
-fn text(value: &Node) -> Result<String, String> {
+fn text(value: &Value) -> Result<String, String> {
     match value {
-        Node::Text(it) => Ok(it.clone()),
-        Node::List(_) | Node::Map(_) => Err("a name or secret is not a string".to_owned()),
+        Value::Null => Ok(String::new()),
+        Value::String(it) => Ok(it.clone()),
+        Value::Bool(_) | Value::Number(_) => Ok(value.to_string()),
+        Value::Array(_) | Value::Object(_) => Err("a name or secret is not a string".to_owned()),
     }
 }
 
