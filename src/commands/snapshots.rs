@@ -2,14 +2,13 @@
 
 use std::io;
 
+use jiff::Timestamp;
 use planner::health::CommonCause;
 use planner::name::List;
 use serde::Serialize;
-use time::OffsetDateTime;
 
 use super::knowledge::Knowledge;
 use super::terminal::{Query, say, table};
-use crate::attributes::timestamp::timestamp;
 use crate::drivers::backup::stored_by;
 use crate::drivers::layer::Layer;
 use crate::provider::inventory::explained;
@@ -56,8 +55,8 @@ pub(super) async fn run(arguments: &Query) -> io::Result<String> {
             match snapshots.iter_mut().find(|it| it.name == manifest.name) {
                 Some(snapshot) => snapshot.places.push(place),
                 None => snapshots.push(Snapshot {
-                    taken: OffsetDateTime::from_unix_timestamp(manifest.taken)
-                        .map(timestamp)
+                    taken: Timestamp::from_second(manifest.taken)
+                        .map(|it| it.to_string())
                         .unwrap_or_default(),
                     revision: manifest.revision,
                     size: manifest.size,

@@ -4,16 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use formats::backup::{Compression, Manifest, ObjectStore, Selection, UnixSeconds, object};
+use jiff::Timestamp;
 use planner::name::DirPath;
 use tfplugin::api::{self, Context, DataSource};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
-use time::OffsetDateTime;
 
 use crate::attributes::etcd_access::{EtcdAccessModel, open};
-use crate::attributes::timestamp::timestamp;
 use crate::drivers::backup::{Stored, stored, stored_in};
 use crate::engine::Fleet;
 use crate::provider::host_model::{HostModel, known, target};
@@ -225,7 +224,7 @@ fn snapshot(key: Option<String>, it: Manifest) -> EtcdSnapshotModel {
 
 /// Formats a Unix time as RFC 3339. Returns `None` if it is out of range.
 pub(crate) fn rfc3339(at: UnixSeconds) -> Option<String> {
-    OffsetDateTime::from_unix_timestamp(at).ok().map(timestamp)
+    Timestamp::from_second(at).ok().map(|it| it.to_string())
 }
 
 #[cfg(test)]

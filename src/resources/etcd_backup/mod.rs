@@ -9,9 +9,9 @@ mod spec;
 pub(crate) mod tests;
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
 
 use formats::backup::{DirectoryFault, ObjectStore};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
@@ -63,7 +63,7 @@ pub(crate) fn unlisted_directory(path: &str, why: &str) -> Diagnostic {
 
 /// Returns the current Unix time in seconds.
 fn now() -> i64 {
-    time::OffsetDateTime::from(SystemTime::now()).unix_timestamp()
+    Timestamp::now().as_second()
 }
 
 fn cluster_change_error(

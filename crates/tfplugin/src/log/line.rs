@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
+use jiff::Timestamp;
 use serde_json::{Map, Value};
-use time::OffsetDateTime;
 use tracing::Level;
 
 /// The maximum size of a line. go-plugin cuts lines at 64 KiB, and a cut line is invalid JSON and loses its level.
@@ -69,16 +69,12 @@ fn level(level: Level) -> &'static str {
 }
 
 fn timestamp(at: SystemTime) -> String {
-    let at = OffsetDateTime::from(at);
-    let (year, month, day) = at.to_calendar_date();
-    let (hour, minute, second, micro) = at.to_hms_micro();
-    let month = u8::from(month);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{micro:06}Z")
+    format!("{:.6}", Timestamp::try_from(at).unwrap_or_default())
 }
 
 /// Formats a timestamp without fractional seconds, for human readers.
 pub(super) fn timestamp_in_seconds(at: SystemTime) -> String {
-    format!("{}Z", &timestamp(at)[.."2026-12-21T12:30:25".len()])
+    format!("{:.0}", Timestamp::try_from(at).unwrap_or_default())
 }
 
 fn shorten(fields: &mut Map<String, Value>) {

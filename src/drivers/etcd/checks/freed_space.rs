@@ -1,14 +1,12 @@
 //! The advice about space that the hosts have freed by themselves, or cannot free (ADR 0027).
 #![expect(clippy::disallowed_methods, reason = "judges the age of an event by the clock")]
 
-use std::time::SystemTime;
-
 use formats::backup::UnixSeconds;
 use formats::defragmentation::{Activity, activity_path};
 use host::Host;
+use jiff::Timestamp;
 use planner::etcd::ClusterName;
 use planner::health::Advisory;
-use time::OffsetDateTime;
 
 const MAX_BYTES: u64 = 64 << 10;
 const HOUR: UnixSeconds = 3600;
@@ -23,7 +21,7 @@ pub(super) async fn read(host: &Host, cluster: &ClusterName) -> Activity {
 
 /// Returns the advice for the activities of these hosts. `is_full` is true while etcd has the alarm NOSPACE.
 pub(super) fn advisories(hosts: &[(&str, &Activity)], is_full: bool) -> Vec<Advisory> {
-    advisories_at(hosts, is_full, OffsetDateTime::from(SystemTime::now()).unix_timestamp())
+    advisories_at(hosts, is_full, Timestamp::now().as_second())
 }
 
 fn advisories_at(hosts: &[(&str, &Activity)], is_full: bool, now: UnixSeconds) -> Vec<Advisory> {

@@ -1,10 +1,9 @@
 //! Warnings about the snapshot to restore, for the plan and for the apply.
 #![expect(clippy::disallowed_methods, reason = "reads the clock for the age of a snapshot")]
 
-use std::time::SystemTime;
-
 use formats::backup::{Manifest, UnixSeconds, Upgrade};
 use formats::consumers::Consumers;
+use jiff::Timestamp;
 
 use super::secrets::missing_keys;
 use super::selection::age;
@@ -26,7 +25,7 @@ pub(super) const UNCERTAIN_KEYS: &str = "The keys of the Secrets in the snapshot
 pub(super) const UNENCRYPTED: &str = "Secrets in the snapshot are not encrypted";
 
 pub(super) fn now() -> UnixSeconds {
-    time::OffsetDateTime::from(SystemTime::now()).unix_timestamp()
+    Timestamp::now().as_second()
 }
 
 /// Describes a snapshot that was taken before an upgrade of Kubernetes.

@@ -1,10 +1,10 @@
 //! The copies of the Kubernetes objects: in snapshots, and in the data of each member.
 
 use std::collections::BTreeSet;
-use std::time::SystemTime;
 
 use formats::backup::{Manifest, Settings, Upgrade, stamp};
 use formats::consumers::Consumers;
+use jiff::Timestamp;
 use sha256::{Sha256, hex};
 use testkit::hosts::FakeHost;
 
@@ -70,7 +70,7 @@ impl Stack {
         let (settings, minor) = request.split_once(" before leaving 1.").unwrap_or((request, ""));
         let upgrade = |from_minor| Upgrade { control_plane: "prod".to_owned(), from_minor };
         let (settings, _) = Settings::parse(&host.file(settings).unwrap()).unwrap();
-        let now = time::OffsetDateTime::from(SystemTime::now()).unix_timestamp();
+        let now = Timestamp::now().as_second();
         self.last_snapshot = now.max(self.last_snapshot + 1);
         let consumers = host.record(&Consumers::record(&settings.cluster.name));
         let consumers: Consumers =
