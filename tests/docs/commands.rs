@@ -1,27 +1,19 @@
 //! The reference of the commands, which is generated from their definitions.
 
+use std::collections::BTreeMap;
+
 use clap::{Arg, Command};
 use terraform_provider_ha::commands::definitions;
 use tfplugin::docs::Page;
 
 use super::{repository, tree};
+use crate::anchors::read;
 
-const PATH: &str = "guides/commands.md";
+const PATH: &str = "guides/operations.md";
 
-const INTRODUCTION: &str = r#"---
-page_title: "Commands"
-subcategory: "Reference"
-description: |-
-  Each command of terraform-provider-ha, with its options and an example.
----
-
-<!-- `make docs` generates this page from the definitions of the commands. -->
-
-# Commands
-
-The provider's binary is also the command `terraform-provider-ha`. [Operate a running cluster](operations.md) shows how to install and use
-it. `terraform-provider-ha COMMAND --help` prints the same options as this page.
-"#;
+/// The line after which the page is generated.
+const MARKER: &str =
+    "<!-- `make docs` generates the rest of this page from the definitions of the commands. -->";
 
 /// The arguments of an example for each command.
 const EXAMPLES: [&str; 17] = [
@@ -61,45 +53,50 @@ fn accepts_each_example() {
 }
 
 fn page() -> String {
+    let page = read(&format!("docs/{PATH}"));
+    let (written, _) = page.split_once(MARKER).unwrap_or_else(|| panic!("missing: {MARKER}"));
     let mut root = definitions().disable_help_subcommand(true);
     root.build();
-    let mut overview = vec!["| command | purpose |\n|---|---|".to_owned()];
-    let mut sections = Vec::new();
-    for command in root.get_subcommands_mut() {
-        let name = command.get_name();
-        overview.push(format!("| [`{name}`](#{name}) | {} |", command.get_about().unwrap()));
-        sections.push(section(command));
-    }
-    format!("{INTRODUCTION}\n{}\n\n{}\n", overview.join("\n"), sections.join("\n\n"))
+    let commands: Vec<_> = root.get_subcommands().map(command_row).collect();
+    format!(
+        "{written}{MARKER}\n\n| example | purpose |\n|---|---|\n{}\n\n| argument | of | meaning |\n|---|---|---|\n{}\n",
+        commands.join("\n"),
+        argument_rows(&root).join("\n"),
+    )
 }
 
-fn section(command: &mut Command) -> String {
-    let usage = command.render_usage().to_string();
+fn command_row(command: &Command) -> String {
     let name = command.get_name();
     let example = EXAMPLES.iter().find(|example| example.split(' ').next() == Some(name));
     let example = example.unwrap_or_else(|| panic!("EXAMPLES lacks the command {name}"));
-    let mut paragraphs = vec![
-        format!("## {name}"),
-        format!("{}. For example:", command.get_about().unwrap()),
-        format!("```shell\nterraform-provider-ha {example}\n```"),
-    ];
-    let is_listed = |argument: &&Arg| !argument.is_hide_set() && argument.get_id() != "help";
-    let mut arguments: Vec<_> = command.get_arguments().filter(is_listed).collect();
-    arguments.sort_by_key(|argument| !argument.is_positional());
-    if !arguments.is_empty() {
-        let rows: Vec<_> = arguments.into_iter().map(row).collect();
-        paragraphs.push(format!("Usage: `{}`", usage.trim_start_matches("Usage: ")));
-        paragraphs.push(format!("| argument | meaning |\n|---|---|\n{}", rows.join("\n")));
-    }
-    paragraphs.extend(command.get_after_help().map(ToString::to_string));
-    paragraphs.join("\n\n")
+    format!("| `{example}` | {} |", command.get_about().unwrap())
 }
 
-fn row(argument: &Arg) -> String {
-    let spelling = match argument.get_short() {
-        Some(short) => format!("`-{short}`, `{argument}`"),
+/// Returns one row for each argument, with all commands in which it has that meaning. The options come first, sorted by name.
+fn argument_rows(root: &Command) -> Vec<String> {
+    let mut users: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for command in root.get_subcommands() {
+        let is_listed = |argument: &&Arg| !argument.is_hide_set() && argument.get_id() != "help";
+        for argument in command.get_arguments().filter(is_listed) {
+            let key = (spelling(argument), meaning(argument));
+            users.entry(key).or_default().push(format!("`{}`", command.get_name()));
+        }
+    }
+    let mut rows = Vec::new();
+    for ((spelling, meaning), commands) in users {
+        rows.push(format!("| {spelling} | {} | {meaning} |", commands.join(", ")));
+    }
+    rows
+}
+
+fn spelling(argument: &Arg) -> String {
+    match argument.get_short() {
+        Some(short) => format!("`{argument}`, `-{short}`"),
         None => format!("`{argument}`"),
-    };
+    }
+}
+
+fn meaning(argument: &Arg) -> String {
     let mut sentences = vec![argument.get_help().unwrap().to_string()];
     if argument.get_action().takes_values() {
         let values = argument.get_possible_values();
@@ -111,5 +108,5 @@ fn row(argument: &Arg) -> String {
             sentences.push(format!("Default: `{}`", default.display()));
         }
     }
-    format!("| {spelling} | {} |", sentences.join(". "))
+    sentences.join(". ")
 }

@@ -73,6 +73,6 @@ mod ci {
             checked.push(name);
         }
         checked.sort();
-        assert_eq!(checked, ["air-gapped", "disaster-recovery", "getting-started", "ssh"]);
+        assert_eq!(checked, ["air-gapped", "disaster-recovery", "ssh"]);
     }
 }
