@@ -1097,7 +1097,7 @@ variable "restore" {
 }
 
 variable "recover_from" {
-  description = "A saved copy of the output `recovery_bundle`. The control plane's keys are restored from it if no host has them any more."
+  description = "A saved copy of the output `recovery_bundle`. The control plane's keys are restored from it if no host has them any more. Remove it after the recovery: while the plan can open it, a plan that destroys all control plane machines is not refused."
   type        = string
   default     = null
 }

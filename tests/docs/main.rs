@@ -5,6 +5,7 @@
 
 mod anchors;
 mod commands;
+mod edits;
 mod figures;
 mod layering;
 mod links;
@@ -62,6 +63,12 @@ fn pairs_types_with_examples() {
             assert!(all.contains(&page), "examples/{dir}/{name} is of no type");
         }
     }
+}
+
+#[test]
+fn describes_host_object_once() {
+    let describes_zone = |it: &Page| it.text.matches("Failure domain of the machine").count();
+    assert_eq!(provider_pages().iter().map(describes_zone).sum::<usize>(), 1);
 }
 
 #[test]

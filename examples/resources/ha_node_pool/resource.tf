@@ -1,7 +1,9 @@
 resource "ha_node_pool" "workers" {
   name          = "workers"
   control_plane = ha_control_plane.this.access
-  version       = ha_control_plane.this.version
+
+  # During an upgrade in two steps, the kubelets keep the previous version until the control plane no longer emulates it.
+  version = coalesce(ha_control_plane.this.previous_version, ha_control_plane.this.version)
 
   nodes = {
     w1 = { host = { address = "10.0.0.31" }, labels = { disk = "ssd" } }

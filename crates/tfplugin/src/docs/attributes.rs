@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::changes::{effective, followed, legend, reported};
 use super::literal::{literal, quoted};
 use super::markdown::{clean, code, inline, item, sentence};
+use super::shared::Links;
 use crate::model::format_duration;
 use crate::schema::{Attribute, Change, Nesting, Presence, Shape, TimeoutDefaults};
 use crate::types::Type;
@@ -12,7 +13,7 @@ use crate::types::Type;
 const WRITE_ONLY: &str = "Write-only arguments need Terraform 1.11 or OpenTofu 1.11.";
 
 /// Renders the argument reference of a block. `has_changes` is true if the block has a stored object that can change.
-pub(super) fn reference(attributes: &[Attribute], has_changes: bool) -> String {
+pub(super) fn reference(attributes: &[Attribute], has_changes: bool, links: &Links) -> String {
     let mut parts = Vec::new();
     if has_changes {
         parts.push(legend(attributes));
@@ -25,6 +26,7 @@ pub(super) fn reference(attributes: &[Attribute], has_changes: bool) -> String {
         in_set: false,
         read_only: false,
         timeouts: None,
+        links,
     };
     groups(attributes, &[], around, &mut parts);
     parts.retain(|it| !it.is_empty());
@@ -36,7 +38,9 @@ pub(super) fn identity_reference(attributes: &[Attribute]) -> String {
     let group = |title: &str, is_required: bool| {
         let wanted = |it: &&Attribute| (it.rules.presence == Presence::Required) == is_required;
         let items = attributes.iter().filter(wanted).map(|it| {
-            let around = Around { change: None, in_set: false, read_only: false, timeouts: None };
+            let links = &Links::new();
+            let around =
+                Around { change: None, in_set: false, read_only: false, timeouts: None, links };
             entry(it, &[it.name], around)
         });
         let items: String = items.collect();
@@ -53,7 +57,7 @@ fn any_write_only(attributes: &[Attribute]) -> bool {
 
 /// The properties that nested attributes inherit from their parent attribute.
 #[derive(Clone, Copy)]
-struct Around {
+struct Around<'a> {
     /// The effect of changing the parent, or `None` if the block has no stored state.
     change: Option<Change>,
     /// True inside a set. Set elements have no address, so the set changes as a whole.
@@ -62,10 +66,12 @@ struct Around {
     read_only: bool,
     /// The default timeouts, if the parent is the `timeouts` attribute.
     timeouts: Option<TimeoutDefaults>,
+    /// The page's links to objects that are described elsewhere.
+    links: &'a Links,
 }
 
 /// Appends an object's attributes in three groups (required, optional, read-only), then the sections of its nested objects.
-fn groups(attributes: &[Attribute], path: &[&str], around: Around, parts: &mut Vec<String>) {
+fn groups(attributes: &[Attribute], path: &[&str], around: Around<'_>, parts: &mut Vec<String>) {
     let is_read_only = |it: &Attribute| around.read_only || !it.rules.is_configurable();
     let is_required = |it: &Attribute| it.rules.presence == Presence::Required;
     let mut group = |title: &str, is_in: &dyn Fn(&Attribute) -> bool| {
@@ -85,6 +91,9 @@ fn groups(attributes: &[Attribute], path: &[&str], around: Around, parts: &mut V
     group("Read-Only", &is_read_only);
     for attribute in attributes {
         let path = inside(path, attribute.name);
+        if around.links.contains_key(&anchor(&path)) {
+            continue;
+        }
         match &attribute.shape {
             Shape::Nested(nesting, nested) => {
                 let around = Around {
@@ -92,6 +101,7 @@ fn groups(attributes: &[Attribute], path: &[&str], around: Around, parts: &mut V
                     in_set: around.in_set || *nesting == Nesting::Set,
                     read_only: is_read_only(attribute),
                     timeouts: attribute.rules.timeouts,
+                    links: around.links,
                 };
                 parts.push(section_heading(&path));
                 groups(nested, &path, around, parts);
@@ -110,7 +120,7 @@ fn section_heading(path: &[&str]) -> String {
     format!("<a id=\"{}\"></a>\n### Nested Schema for {title}\n", anchor(path))
 }
 
-fn anchor(path: &[&str]) -> String {
+pub(super) fn anchor(path: &[&str]) -> String {
     format!("nestedatt--{}", path.join("--"))
 }
 
@@ -141,12 +151,16 @@ pub(super) fn object_in(ty: &Type) -> Option<&BTreeMap<String, Type>> {
 }
 
 /// Renders the list item of one attribute: its type and description, then a sub-item for each rule.
-fn entry(attribute: &Attribute, path: &[&str], around: Around) -> String {
+fn entry(attribute: &Attribute, path: &[&str], around: Around<'_>) -> String {
     let has_section = match &attribute.shape {
         Shape::Nested(..) => true,
         Shape::Plain(ty) => object_in(ty).is_some(),
     };
-    let below = if has_section { see_below(path) } else { String::new() };
+    let below = match around.links.get(&anchor(path)) {
+        Some(link) => format!(" (see {link})"),
+        None if has_section => see_below(path),
+        None => String::new(),
+    };
     let description = clean(&attribute.description);
     let (first, more) = match description.split_once("\n\n") {
         Some((first, more)) => (first, format!("\n\n{more}")),
@@ -168,7 +182,7 @@ fn see_below(path: &[&str]) -> String {
 }
 
 /// Returns the text in parentheses after an attribute's name: its type, default and flags.
-fn kind(attribute: &Attribute, around: Around) -> String {
+fn kind(attribute: &Attribute, around: Around<'_>) -> String {
     let rules = &attribute.rules;
     let mut parts = vec![shape_text(&attribute.shape)];
     let default = match around.timeouts {
@@ -200,7 +214,7 @@ fn timeout(defaults: TimeoutDefaults, operation: &str) -> Option<String> {
 }
 
 /// Returns one line of text for each of the attribute's rules that is worth documenting.
-fn facts(attribute: &Attribute, around: Around) -> Vec<String> {
+fn facts(attribute: &Attribute, around: Around<'_>) -> Vec<String> {
     let rules = &attribute.rules;
     let mut facts = Vec::new();
     if let Some(instead) = rules.deprecated {
@@ -233,7 +247,7 @@ fn facts(attribute: &Attribute, around: Around) -> Vec<String> {
     facts
 }
 
-fn change_of(attribute: &Attribute, around: Around) -> Option<Change> {
+fn change_of(attribute: &Attribute, around: Around<'_>) -> Option<Change> {
     let own = if around.in_set { Change::Inherited } else { attribute.rules.change };
     around.change.map(|around| effective(own, around))
 }

@@ -9,6 +9,7 @@ mod contract;
 mod literal;
 mod markdown;
 mod page;
+mod shared;
 
 use page::{Kind, Subject};
 
@@ -41,7 +42,8 @@ pub fn pages<P: Provider>(
     let block = P::Config::schema(0);
     let served = served(registry);
     let mut pages = vec![index(provider, &block).index_page(&served, &example)];
-    pages.extend(served.iter().map(|it| it.page(provider, &example)));
+    let links = shared::links(&served, provider);
+    pages.extend(served.iter().zip(&links).map(|(it, links)| it.page(provider, links, &example)));
     pages
 }
 

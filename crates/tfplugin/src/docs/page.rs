@@ -4,6 +4,7 @@ use super::Page;
 use super::attributes::{identity_reference, reference};
 use super::contract;
 use super::markdown::{block, clean, code, item, sentence, summary};
+use super::shared::Links;
 use crate::schema::Schema;
 
 /// The kind of block that a page documents.
@@ -60,10 +61,15 @@ impl Kind {
 }
 
 impl Subject<'_> {
+    /// Returns the path of the type's page, relative to the `docs` directory.
+    pub(super) fn path(&self, provider: &str) -> String {
+        let stem = self.name.strip_prefix(provider).and_then(|it| it.strip_prefix('_'));
+        format!("{}/{}.md", self.kind.dir(), stem.unwrap_or(self.name))
+    }
+
     /// Renders the page of a resource, data source, ephemeral resource or action.
-    pub(super) fn page(&self, provider: &str, example: Example<'_>) -> Page {
+    pub(super) fn page(&self, provider: &str, links: &Links, example: Example<'_>) -> Page {
         let (name, title) = (self.name, self.kind.title());
-        let stem = name.strip_prefix(provider).and_then(|it| it.strip_prefix('_')).unwrap_or(name);
         let dir = self.kind.dir();
         let shown = |file: &str| example(&format!("examples/{dir}/{name}/{file}"));
         let page_title = format!("{name} {title} - {provider}");
@@ -78,9 +84,9 @@ impl Subject<'_> {
             Kind::Provider | Kind::Resource | Kind::DataSource => {}
         }
         parts.extend(shown(self.kind.example()).map(|it| usage(&it)));
-        parts.push(self.reference());
+        parts.push(self.reference(links));
         parts.push(self.import(&shown));
-        Page { path: format!("{dir}/{stem}.md"), text: joined(parts) }
+        Page { path: self.path(provider), text: joined(parts) }
     }
 
     /// Renders the provider's index page, which also lists the types in `served`.
@@ -93,7 +99,7 @@ impl Subject<'_> {
             paragraph(&self.schema.description),
             shown.map(|it| usage(&it)).unwrap_or_default(),
             contents(served),
-            self.reference(),
+            self.reference(&Links::new()),
         ];
         Page { path: "index.md".to_owned(), text: joined(parts) }
     }
@@ -111,8 +117,8 @@ impl Subject<'_> {
         format!("{} {}.", self.kind.title(), self.name)
     }
 
-    fn reference(&self) -> String {
-        let reference = reference(&self.schema.attributes, self.kind == Kind::Resource);
+    fn reference(&self, links: &Links) -> String {
+        let reference = reference(&self.schema.attributes, self.kind == Kind::Resource, links);
         let nothing = match self.kind {
             Kind::Provider => "The provider block takes no arguments.\n",
             _ => "There are no arguments.\n",

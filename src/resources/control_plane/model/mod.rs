@@ -184,8 +184,8 @@ model! {
         recovery_recipients: Value<Vec<String>> = optional().or_computed().changes_online(),
         /// A saved copy of `recovery_bundle`, which the provider decrypts with its `recovery_identity`. It takes precedence over the
         /// bundle in etcd, so set it if that one is missing or too old. It is used at creation, and when no node has the keys any more.
-        /// In that case the nodes are set up again in place, as the plan shows. Otherwise it is ignored. The etcd cluster with the
-        /// objects must be available.
+        /// In that case the nodes are set up again in place, as the plan shows. The etcd cluster with the objects must be available.
+        /// Remove it after the recovery: while the plan can open it, a plan that destroys the machines of all nodes is not refused.
         recover_from: Value<String> = optional().records_change().check(text("a text that begins with `-----BEGIN AGE ENCRYPTED FILE-----`", |it| formats::text::decode(it).trim_start().starts_with("-----BEGIN AGE ENCRYPTED FILE-----"))).check(document_size()),
         /// Control plane hosts of the kubeadm cluster that this control plane takes over, by name. `terraform-provider-ha migrate`
         /// writes it together with `recover_from`. The creation starts no API server until these hosts are seen to have stopped theirs,
