@@ -19,7 +19,6 @@ use super::approvals::{Approvals, pending};
 use super::serving_request::{Reserved, names_in};
 use crate::error::chain;
 use crate::host::files::path_handle::{HostPath, Root};
-use crate::host::log::log;
 use crate::host::pem::read_pem;
 use crate::host::system::clock;
 use crate::host::{local_port, pki};

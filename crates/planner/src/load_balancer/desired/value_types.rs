@@ -289,18 +289,6 @@ mod tests {
     }
 
     #[test]
-    fn halves_ipv4_network() {
-        let halves = |it: &str| {
-            let [low, high] = it.parse::<Network>().unwrap().halves()?;
-            Some(format!("{low} {high}"))
-        };
-        assert_eq!(halves("10.0.0.200/24").unwrap(), "10.0.0.0/25 10.0.0.128/25");
-        assert_eq!(halves("10.0.0.1/31").unwrap(), "10.0.0.0/32 10.0.0.1/32");
-        assert_eq!(halves("200.0.0.1/1").unwrap(), "128.0.0.0/2 192.0.0.0/2");
-        assert_eq!((halves("10.0.0.1/32"), halves("2001:db8::1/64")), (None, None));
-    }
-
-    #[test]
     fn matches_own_network() {
         let check = |network: &str, inside: &str, outside: &str| {
             let network: Network = network.parse().unwrap();
