@@ -219,8 +219,12 @@ async fn reports_missing_monitor_of_load_balancer() {
     assert_eq!(
         drift(&terraform),
         [
-            "front: the load balancer has no monitor yet",
-            "front: haproxy-front.service does not answer"
+            "front: /etc/balancer-front/haproxy.cfg does not match the configuration or the host's network",
+            "front: /etc/systemd/system/haproxy-front.service does not match the configuration or the host's network",
+            "front: backend-monitor-front.service is missing or outdated",
+            "front: /usr/local/lib/ha/probe-front/ha-agent is missing",
+            "front: haproxy-front.service does not answer",
+            "front: backend-monitor-front.service does not run",
         ]
     );
 }
