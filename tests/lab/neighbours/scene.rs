@@ -161,7 +161,8 @@ impl Neighbours {
     pub(super) fn run(&self, line: &str) -> Run {
         let words: Vec<&str> = line.split(' ').collect();
         let mut command = self.on.at.command_of_provider_in(&self.provider, &words);
-        let run = Run::new(line, &command.output().unwrap());
+        // `support` writes its archive into the current directory.
+        let run = Run::new(line, &command.current_dir(self.on.at.path("")).output().unwrap());
         eprintln!("$ {}", run.text);
         run
     }
