@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use clients::kubernetes::{Api, Binding, Credentials, names_admission};
+use clients::kubernetes::{Api, Binding, CallError, Credentials, names_admission};
 use host::messages::{FactsReply, FactsRequest, file};
 use host::{Host, HostError};
 use planner::control_plane::{CaKind, ClusterWork, Component, Layout, Route};
@@ -134,8 +134,8 @@ impl NodeCheck<'_> {
         let leaves = LEAVES.map(|(leaf, _)| format!("{}/pki/{leaf}.crt", dir(self.name)));
         let (failed_write, version, end_of_leaves) = tokio::join!(
             async {
-                failed_write(api.as_ref().filter(|_| answer == Some(Administrators::Admitted))?)
-                    .await
+                let api = api.as_ref().filter(|_| answer == Some(Administrators::Admitted))?;
+                self.failed_write(api, address, credentials?).await
             },
             async { timeout(VERSION_LIMIT, api.as_ref()?.version()).await.ok()?.ok() },
             first_expiry(self.host, &leaves)
@@ -245,8 +245,7 @@ impl NodeCheck<'_> {
     ) -> Result<(Administrators, Option<Api>), Fault> {
         let Some(credentials) = credentials else { return Ok((Administrators::Admitted, None)) };
         let failed = async {
-            let stream = self.host.forward(&address.to_string()).await.ok()?;
-            let api = Api::open(stream, address.ip(), credentials).await.ok()?;
+            let api = self.open(address, credentials).await?;
             Some((api.failed_checks("/readyz").await.ok()?, api))
         };
         let (failed, api) = failed.await.ok_or(Fault::NoAnswer)?;
@@ -266,8 +265,35 @@ impl NodeCheck<'_> {
         address: SocketAddr,
         credentials: Option<&Credentials>,
     ) -> Option<UndecryptableSecret> {
+        undecryptable_secret(&self.open(address, credentials?).await?).await
+    }
+
+    async fn open(&self, address: SocketAddr, credentials: &Credentials) -> Option<Api> {
         let stream = self.host.forward(&address.to_string()).await.ok()?;
-        undecryptable_secret(&Api::open(stream, address.ip(), credentials?).await.ok()?).await
+        Api::open(stream, address.ip(), credentials).await.ok()
+    }
+
+    /// Returns the reason why a ready API server does not accept a write. Throttling, and a refusal by a webhook or a policy, are no
+    /// fault of the server.
+    async fn failed_write(
+        &self,
+        api: &Api,
+        address: SocketAddr,
+        credentials: &Credentials,
+    ) -> Option<String> {
+        let attempt = async || {
+            let mut error = api.try_write().await.err()?;
+            // `--goaway-chance` closes a connection at random.
+            if matches!(error, CallError::Broken(..))
+                && let Some(api) = self.open(address, credentials).await
+            {
+                error = api.try_write().await.err()?;
+            }
+            let is_excused =
+                error.status() == Some(429) || error.refusal().is_some_and(names_admission);
+            (!is_excused).then(|| chain(&error))
+        };
+        retry_until(attempt, Option::is_none).await
     }
 
     fn controller_address(&self, component: Component) -> SocketAddr {
@@ -310,18 +336,6 @@ impl NodeCheck<'_> {
             serving.flat_map(|(index, it)| expiries(Expiring::Serving(index), &it.certificate));
         Ok(front_proxy.into_iter().chain(serving).collect())
     }
-}
-
-/// Returns the reason why a ready API server does not accept a write. Throttling, and a refusal by a webhook or a policy, are no fault
-/// of the server.
-async fn failed_write(api: &Api) -> Option<String> {
-    let attempt = async || {
-        let error = api.try_write().await.err()?;
-        let is_excused =
-            error.status() == Some(429) || error.refusal().is_some_and(names_admission);
-        (!is_excused).then(|| chain(&error))
-    };
-    retry_until(attempt, Option::is_none).await
 }
 
 /// Returns true if the loss of a dependency can cause this problem.
