@@ -113,7 +113,7 @@ mod soak {
             let update = scope.spawn(|| {
                 // This standby keeps running, but cannot be updated.
                 inside(&on, standby, "nft 'table ip wall { chain input { type filter hook input priority 0; tcp dport 22 reject; }; }'");
-                on.at.apply_fails().prints("A change of VRRP needs all load balancer nodes");
+                on.at.apply_fails().prints("a node that misses this change of VRRP");
                 assert!(config().contains("interface host1"));
                 inside(&on, standby, "nft delete table ip wall");
 
