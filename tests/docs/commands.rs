@@ -11,7 +11,7 @@ use crate::anchors::read;
 
 const PATH: &str = "guides/operations.md";
 
-/// The line after which the page is generated.
+/// The line that separates the handwritten part of the page from the generated tables below it.
 const MARKER: &str =
     "<!-- `make docs` generates the rest of this page from the definitions of the commands. -->";
 

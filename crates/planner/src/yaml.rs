@@ -180,12 +180,11 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// Creates a reader of `spaced`, which is the result of [`spaced_lines`] for `text`.
     fn new(text: &str, spaced: &'a str) -> Self {
-        let (events, leading_tabs) = (Parser::new_from_str(spaced), LeadingTabs::new(text));
         Self {
             text: spaced,
-            events,
+            events: Parser::new_from_str(spaced),
             tabbed: tabbed(text),
-            leading_tabs,
+            leading_tabs: LeadingTabs::new(text),
             flow: 0,
             depth: 0,
             line: 0,

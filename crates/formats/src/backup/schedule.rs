@@ -79,7 +79,7 @@ const FIELDS: [Field; 5] = [
     WEEKDAY,
 ];
 
-/// The names of which `croner` knows only the first three letters.
+/// The full names of months and weekdays. `croner` accepts only their first three letters.
 const FULL_NAMES: &str = "JANUARY FEBRUARY MARCH APRIL JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER \
                           SUNDAY MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY";
 
@@ -125,7 +125,7 @@ impl Schedule {
         Some((old.min(new), old.max(new)))
     }
 
-    /// Returns the matching local times from `start` on, each with its slot.
+    /// Lists the local times that match the expression, from `start` in `direction`. Each comes with its time in Unix seconds.
     fn slots(
         &self,
         start: DateTime,
@@ -181,7 +181,7 @@ impl Field {
         alone.join(" ").parse::<Cron>().is_ok().then_some(text)
     }
 
-    /// Writes out the end of a range: the minutes `5/15` are `5-59/15`, and the days `5-0` are `5-7`.
+    /// Gives a range the explicit end that `croner` needs. The minutes `5/15` become `5-59/15`, and the weekdays `5-0` become `5-7`.
     fn with_explicit_end(self, item: &str) -> String {
         let (range, step) = item.split_at(item.find('/').unwrap_or(item.len()));
         let is_sunday = |day: &str| self == WEEKDAY && (day == "SUN" || day.parse() == Ok(0_u8));

@@ -25,7 +25,7 @@ pub fn to_json(text: &str) -> Result<Value, YamlError> {
 /// Reads all documents like [`to_json`], for a caller that must not overlook any value.
 ///
 /// # Errors
-/// As for [`to_json`], or a mapping has a key twice.
+/// The text is not valid YAML, exceeds the limits of [`to_json`], or has a mapping with a duplicate key.
 pub fn documents(text: &str) -> Result<Vec<Value>, YamlError> {
     read(text, Extent::Complete)
 }
@@ -126,7 +126,8 @@ impl<'a> Converter<'a> {
 
     fn mapping(&mut self) -> Result<Value, YamlError> {
         self.size += 1;
-        let (mut fields, mut keys) = (Map::new(), BTreeSet::new());
+        let mut fields = Map::new();
+        let mut keys = BTreeSet::new();
         loop {
             let event = self.reader.next()?;
             let is_merge = match &event {

@@ -28,7 +28,8 @@ impl Place<'_> {
         self.path.len() == 1 && !self.attribute.rules.is_configurable()
     }
 
-    /// Returns true if users write this object, and the effects of its changes do not depend on the attribute that holds it.
+    /// Returns true if each field of the object is configurable and has its own rule for changes. The object's description is then the
+    /// same under any parent attribute.
     fn is_self_contained(&self) -> bool {
         let has_own_rule =
             |it: &Attribute| it.rules.is_configurable() && it.rules.change != Change::Inherited;

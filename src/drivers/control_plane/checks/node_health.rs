@@ -134,8 +134,10 @@ impl NodeCheck<'_> {
         let leaves = LEAVES.map(|(leaf, _)| format!("{}/pki/{leaf}.crt", dir(self.name)));
         let (failed_write, version, end_of_leaves) = tokio::join!(
             async {
-                let api = api.as_ref().filter(|_| answer == Some(Administrators::Admitted))?;
-                self.failed_write(api, address, credentials?).await
+                if answer != Some(Administrators::Admitted) {
+                    return None;
+                }
+                self.failed_write(api.as_ref()?, address, credentials?).await
             },
             async { timeout(VERSION_LIMIT, api.as_ref()?.version()).await.ok()?.ok() },
             first_expiry(self.host, &leaves)

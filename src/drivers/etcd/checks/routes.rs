@@ -56,10 +56,9 @@ impl EtcdCluster<'_> {
 
     /// Returns the members from the latest observation, with their peer addresses.
     fn members(&self) -> impl Iterator<Item = (Member, SocketAddr)> + use<> {
-        let address = |it: &PeerUrl| formats::urls::https_socket(it.as_str());
         let members = self.round.cluster().into_iter().flat_map(|it| it.members);
         members.filter_map(move |it| {
-            let at = it.peer_urls.first().and_then(address)?;
+            let at = it.peer_urls.first().and_then(PeerUrl::socket)?;
             Some((it, at))
         })
     }

@@ -142,7 +142,10 @@ fn is_authority(text: &str) -> bool {
 /// Parses an HTTP or HTTPS URL. Returns `None` if the URL is invalid or has a user name or a query.
 fn plain_url(text: &str) -> Option<Url> {
     let is_plain = |it: u8| it.is_ascii_alphanumeric() || b"/-._~:[]".contains(&it);
-    let url = formats::urls::parse_http(text).filter(|_| text.bytes().all(is_plain))?;
+    if !text.bytes().all(is_plain) {
+        return None;
+    }
+    let url = formats::urls::parse_http(text)?;
     (is_authority(url.authority()) && !url.path().contains([':', '[', ']'])).then_some(url)
 }
 

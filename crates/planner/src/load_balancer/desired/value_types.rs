@@ -90,7 +90,10 @@ pub struct Network(IpNet);
 impl Network {
     /// Returns `None` if the prefix length is 0 or too long for the address family.
     pub fn new(address: IpAddr, prefix: u8) -> Option<Self> {
-        IpNet::new(address, prefix).ok().filter(|_| prefix != 0).map(Self)
+        if prefix == 0 {
+            return None;
+        }
+        IpNet::new(address, prefix).ok().map(Self)
     }
 
     /// Returns the network that has only this address.
