@@ -112,7 +112,6 @@ fn tell(engine: Engine) {
     let mut story = chapter("creates", || Story::create(cluster, creator.as_ref()));
     story.has_transcripts = matches!(engine, Engine::Terraform) && chapters.len() == CHAPTERS.len();
     for Chapter { name, run, .. } in chapters {
-        story.cluster.lab.favor(&story.hosts);
         chapter(name, || run(&mut story));
     }
     chapter("destroys", || changes::destroys(&mut story));
@@ -161,6 +160,7 @@ impl Story {
         overrides.set(&cluster, "kubernetes_version", &format!("\"{KUBERNETES}\""));
         cluster.run(&["init"]).succeeds();
         cluster.apply_until_clean();
+        cluster.lab.favor(&[0, 1, 2]);
         let lived_in = LivedIn::furnish(&cluster.path("kubeconfig"), cluster.lab.gateway());
 
         // At the full rate, five hosts need more than two cores, and the story would measure the machine.
@@ -247,6 +247,8 @@ impl Story {
     /// write, and that neither a plan nor `status` finds anything.
     #[track_caller]
     fn assert_whole(&self) {
+        // A host that has just joined gets as many requests as the others, so it needs the same share of the processors.
+        self.cluster.lab.favor(&self.hosts);
         self.cluster.plan_is_empty();
         let voters: BTreeMap<_, _> =
             self.hosts.iter().map(|it| (NAMES[*it].to_owned(), false)).collect();
