@@ -20,7 +20,7 @@ test:
 
 ## make ci           Run make test, and then all other checks of a merge (needs root)
 ci: test
-	@scripts/stages setup-all advisories build-all parts agents release tfplugindocs go-plugin providers supplies ci-tests lab
+	@scripts/stages setup-all advisories build-all parts agents release tfplugindocs go-plugin providers supplies ci-tests lab simulations
 
 ## make check        Run the quick checks: formatting, lints and unit tests
 check:
