@@ -18,6 +18,7 @@ mod identity;
 mod installed_versions;
 mod journal;
 pub mod kubeadm;
+mod kubernetes_client;
 pub(crate) mod launches;
 pub mod layer;
 pub mod load_balancer;

@@ -20,6 +20,7 @@ use planner::node_pool::node::Node;
 use planner::yaml;
 
 use super::{kind, require_regular, static_pods, text};
+use crate::drivers::kubernetes_client::Server;
 use crate::engine::chain;
 
 const ADMIN: &str = "/etc/kubernetes/admin.conf";
@@ -136,5 +137,6 @@ async fn open_api(host: &Host, pods: &[StaticPod]) -> Result<Api, String> {
     );
     let credentials = credentials.map_err(|it| chain(&it))?;
     let stream = host.forward(&address.to_string()).await.map_err(|it| chain(&it))?;
-    Api::open(stream, address.ip(), &credentials).await.map_err(|it| chain(&it))
+    let opened = Server::at(address).open_over(Box::new(stream), host, &credentials).await;
+    opened.map_err(|it| chain(&it))
 }

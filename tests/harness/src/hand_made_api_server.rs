@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use clients::kubernetes::{Api, Credentials};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
@@ -153,9 +155,24 @@ impl HandMadeApiServer {
 
     /// Opens a connection as a user in one group.
     pub async fn connect_as(&self, user: &str, group: &str) -> Api {
-        let (certificate, key) = self.issue(user, group);
-        let credentials = Credentials::new(&self.ca.pem(), &certificate, &key).unwrap();
         let stream = TcpStream::connect((self.address, PORT)).await.unwrap();
-        Api::open(stream, self.address, &credentials).await.unwrap()
+        Api::open(stream, self.address, &self.credentials(user, group)).await.unwrap()
+    }
+
+    /// Opens an administrator's connection that is opened again when the server ends it, and counts those times in `reconnects`.
+    pub async fn connect_lastingly(&self, reconnects: Arc<AtomicUsize>) -> Api {
+        let server = (self.address, PORT);
+        let reconnect = move || {
+            reconnects.fetch_add(1, Ordering::Relaxed);
+            async move { TcpStream::connect(server).await.ok() }
+        };
+        let stream = TcpStream::connect(server).await.unwrap();
+        let credentials = self.credentials("admin", "system:masters");
+        Api::open_reconnecting(stream, reconnect, self.address, &credentials).await.unwrap()
+    }
+
+    fn credentials(&self, user: &str, group: &str) -> Credentials {
+        let (certificate, key) = self.issue(user, group);
+        Credentials::new(&self.ca.pem(), &certificate, &key).unwrap()
     }
 }

@@ -1,5 +1,7 @@
 //! The answers of an API server on which the provider depends (ADR 0040). Each is provoked on the oldest and on the newest minor.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use clients::kubernetes::{
@@ -7,6 +9,7 @@ use clients::kubernetes::{
     with_deadline,
 };
 use formats::kubernetes::Collection;
+use futures_util::future::join_all;
 use harness::hand_made_api_server::HandMadeApiServer as Server;
 use harness::lived_in::webhooks::State;
 use harness::lived_in::{NAMESPACE, Webhooks, objects};
@@ -222,10 +225,33 @@ async fn names_undecryptable_secret_and_lost_etcd(version: &str) {
     }
 }
 
-async fn lists_secrets_across_connections(version: &str) {
-    const SECRETS: usize = 250;
+async fn outlasts_ended_connections(version: &str) {
     let Some(server) = start(version, &["--goaway-chance=0.02"]) else { return };
     server.kubectl.run(&format!("create namespace {NAMESPACE}"));
+    assert_creates_each_object_once(&server).await;
+    assert_resumes_list(&server).await;
+}
+
+/// Creates objects, eight at a time, until the server has ended five connections. A repeated create would fail as a conflict.
+async fn assert_creates_each_object_once(server: &Server) {
+    let reconnects = Arc::new(AtomicUsize::new(0));
+    let api = server.connect_lastingly(Arc::clone(&reconnects)).await;
+    let create = async |name: String| {
+        let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
+        let key = Collection::within::<core::ConfigMap>(NAMESPACE).object(&name);
+        assert!(api.request(Request::Create(&object), &key).await.unwrap());
+    };
+    for round in 0..300 {
+        join_all((0..8).map(|number| create(format!("object-{round}-{number}")))).await;
+        if 5 <= reconnects.load(Ordering::Relaxed) {
+            return;
+        }
+    }
+    panic!("the server ends no connections");
+}
+
+async fn assert_resumes_list(server: &Server) {
+    const SECRETS: usize = 250;
     objects::create_secrets(&server.kubectl, "many", 0..SECRETS, 1);
     let (mut api, mut has_resumed) = (server.connect().await, false);
     while !has_resumed {
@@ -278,7 +304,7 @@ macro_rules! on {
             ends_hanging_and_throttled_requests
             explains_refused_evictions
             names_undecryptable_secret_and_lost_etcd
-            lists_secrets_across_connections
+            outlasts_ended_connections
             reports_result_of_dry_run_and_changes
         );
     };

@@ -1,6 +1,7 @@
 //! One HTTP request to an API server: its timeout, its repetition after throttling, and its response.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
@@ -12,9 +13,10 @@ use kube_client::core::{Status, request};
 use serde::de::DeserializeOwned;
 use tokio::select;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tower::{BoxError, ServiceExt as _, service_fn};
+use tower::service_fn;
 
-use super::{Api, CallError, Channel};
+use super::connection::Connection;
+use super::{Api, CallError};
 use crate::body;
 
 /// Timeout of a request. An API server gives up a read after 60 s, and a write after 34 s.
@@ -70,14 +72,11 @@ pub(super) struct Answer {
 }
 
 impl Api {
-    pub(super) fn over(channel: Channel) -> Self {
-        let service = service_fn(move |mut request: http::Request<Body>| {
-            let channel = channel.clone();
-            async move {
-                // HTTP/2 requires a scheme and an authority.
-                *request.uri_mut() = format!("https://kubernetes{}", request.uri()).parse()?;
-                Ok::<_, BoxError>(channel.oneshot(request.map(tonic::body::Body::new)).await?)
-            }
+    pub(super) fn over(connection: Connection) -> Self {
+        let connection = Arc::new(connection);
+        let service = service_fn(move |request| {
+            let connection = Arc::clone(&connection);
+            async move { connection.send(request).await }
         });
         Self(Client::new(service, "default"))
     }

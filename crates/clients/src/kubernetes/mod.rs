@@ -1,8 +1,10 @@
 //! The client of a control plane and its nodes: kube-rs on one connection to one API server, over any stream (ADR 0016).
 //!
-//! Only a throttled request is repeated here. If a response is lost, the next observation shows whether the request took effect.
+//! Only a request that the server has throttled or ignored is repeated here. If a response is lost, the next observation shows whether
+//! the request took effect.
 
 mod binding;
+mod connection;
 mod dry_run;
 mod error;
 mod exchange;
@@ -18,6 +20,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
+use futures_util::FutureExt as _;
 use http::StatusCode;
 use k8s_openapi::apimachinery::pkg::version::Info;
 pub use kube_client::api::ListParams;
@@ -25,6 +28,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
 pub use self::binding::{Binding, NameError, Subject};
+use self::connection::Connection;
 pub use self::error::{CallError, is_blocked_write, names_admission};
 pub use self::exchange::with_deadline;
 use self::exchange::{MAX_RESPONSE_BYTES, PROBE_TIMEOUT, get};
@@ -43,7 +47,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Api(kube_client::Client);
 
 impl Api {
-    /// Opens a connection over `stream`, and verifies that the server's certificate is valid for `address`.
+    /// Opens a connection over `stream`, and verifies that the server's certificate is valid for `address`. An API server may end the
+    /// connection after any request, so more than one request needs [`Self::open_reconnecting`].
     ///
     /// # Errors
     /// The handshake fails or times out.
@@ -52,8 +57,30 @@ impl Api {
         address: IpAddr,
         credentials: &Credentials,
     ) -> Result<Self, CallError> {
-        let opened = timeout(OPEN_TIMEOUT, Channel::open(stream, address, credentials)).await;
-        Ok(Self::over(opened.map_err(|_| CallError::Late("connect".to_owned()))??))
+        Ok(Self::over(Connection::new(handshake(stream, address, credentials).await?, None)))
+    }
+
+    /// Opens a connection like [`Self::open`]. Whenever the server has ended it, `reconnect` supplies another stream to that server.
+    ///
+    /// # Errors
+    /// The first handshake fails or times out.
+    pub async fn open_reconnecting<S, F>(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        reconnect: impl Fn() -> F + Send + Sync + 'static,
+        address: IpAddr,
+        credentials: &Credentials,
+    ) -> Result<Self, CallError>
+    where
+        F: Future<Output = Option<S>> + Send + 'static,
+        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
+        let channel = handshake(stream, address, credentials).await?;
+        let credentials = credentials.clone();
+        let reopen = move || {
+            let (stream, credentials) = (reconnect(), credentials.clone());
+            async move { handshake(stream.await?, address, &credentials).await.ok() }.boxed()
+        };
+        Ok(Self::over(Connection::new(channel, Some(Box::new(reopen)))))
     }
 
     /// Checks the server as a load balancer does: on a new connection without a client certificate, it must have a certificate of
@@ -71,7 +98,8 @@ impl Api {
         let opened =
             timeout(OPEN_TIMEOUT, Channel::open_as(stream, name, &Credentials::trusting(ca)?))
                 .await;
-        let api = Self::over(opened.map_err(|_| CallError::Late("connect".to_owned()))??);
+        let channel = opened.map_err(|_| CallError::Late("connect".to_owned()))??;
+        let api = Self::over(Connection::new(channel, None));
         api.probe(get(path)).await?.accepted().map(drop)
     }
 
@@ -157,6 +185,15 @@ impl Api {
         let text = String::from_utf8_lossy(&answer.text);
         Ok(text.lines().filter(|it| it.starts_with(name)).map(str::to_owned).collect())
     }
+}
+
+async fn handshake(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    address: IpAddr,
+    credentials: &Credentials,
+) -> Result<Channel, CallError> {
+    let opened = timeout(OPEN_TIMEOUT, Channel::open(stream, address, credentials)).await;
+    Ok(opened.map_err(|_| CallError::Late("connect".to_owned()))??)
 }
 
 /// Returns the names of the checks of a kubelet's `/healthz` that fail, or `None` if the kubelet does not answer.

@@ -4,6 +4,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use clients::kubernetes::{Api, CallError, Credentials};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -25,6 +26,16 @@ pub(crate) async fn connect(address: &str) -> Result<(TcpStream, SocketAddr), Ag
         .set_nodelay(true)
         .map_err(AgentError::failed(format!("configure the connection to {address}")))?;
     Ok((connected, target))
+}
+
+/// Connects to an API server over a stream from [`connect`], and again whenever the server ends the connection.
+pub(crate) async fn open_api(
+    stream: TcpStream,
+    server: SocketAddr,
+    credentials: &Credentials,
+) -> Result<Api, CallError> {
+    let reconnect = move || async move { Some(connect(&server.to_string()).await.ok()?.0) };
+    Api::open_reconnecting(stream, reconnect, server.ip(), credentials).await
 }
 
 /// Waits for a connection to `target`, for at most [`CONNECT_LIMIT`].

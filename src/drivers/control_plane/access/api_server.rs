@@ -22,14 +22,13 @@ use crate::drivers::control_plane::KIND;
 use crate::drivers::control_plane::journal::HostState;
 use crate::drivers::control_plane::layout::{api_server_unit, ca, dir};
 use crate::drivers::control_plane::observe::cluster::undecryptable_secret;
-use crate::drivers::control_plane::observe::readiness::{
-    Server, becomes_ready, is_ready, open_if_ready,
-};
+use crate::drivers::control_plane::observe::readiness::{becomes_ready, is_ready, open_if_ready};
 use crate::drivers::control_plane::observe::running::minor_in_unit;
 use crate::drivers::control_plane::perform::etcd_proxy;
 use crate::drivers::control_plane::perform::handover::move_leaders;
 use crate::drivers::control_plane::perform::restart::MARGIN;
 use crate::drivers::journal::Journal as _;
+use crate::drivers::kubernetes_client::Server;
 use crate::drivers::records::{ControlPlaneRecord, RecordType as _, read_record};
 use crate::drivers::services::UNITS;
 use crate::drivers::signing::ClientKey;

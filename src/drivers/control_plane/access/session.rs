@@ -13,13 +13,14 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, OnceCell};
 
 use crate::drivers::control_plane::{ADMINISTRATORS, Access, KIND, issue};
+use crate::drivers::kubernetes_client::Server;
 use crate::drivers::records::{ControlPlaneRecord, RecordType as _, read_current};
 use crate::engine::record::Record;
 use crate::engine::{AllFailed, Fleet, causes, chain};
 
 /// The lifetime of a connection's client certificate. Its private key stays in this process.
 const LIFETIME: Duration = Duration::from_hours(1);
-/// The maximum number of reconnects per request. `--goaway-chance` closes connections, and API servers restart.
+/// The maximum number of reconnects per request, each to any API server that is ready.
 const RECONNECTS: usize = 3;
 
 /// An API client that connects on first use and reconnects when necessary. Every request must therefore be safe to repeat.
@@ -195,10 +196,9 @@ impl Session {
                 source: why.into(),
             };
             let server = self.access.nodes[&key];
-            let stream = host.forward(&server.to_string()).await?;
-            let api = Api::open(stream, server.ip(), &credentials)
-                .await
-                .map_err(|it| away(chain(&it)))?;
+            let stream = Box::new(host.forward(&server.to_string()).await?);
+            let opened = Server::at(server).open_over(stream, &host, &credentials).await;
+            let api = opened.map_err(|it| away(chain(&it)))?;
             let is_ready = api.is_ready().await.map_err(|it| away(chain(&it)))?;
             if is_ready { Ok(api) } else { Err(away("its API server is not ready".to_owned())) }
         });

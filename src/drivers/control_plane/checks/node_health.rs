@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use clients::kubernetes::{Api, Binding, CallError, Credentials, names_admission};
+use clients::kubernetes::{Api, Binding, Credentials, names_admission};
 use host::messages::{FactsReply, FactsRequest, file};
 use host::{Host, HostError};
 use planner::control_plane::{CaKind, ClusterWork, Component, Layout, Route};
@@ -28,6 +28,7 @@ use crate::drivers::control_plane::perform::etcd_proxy;
 use crate::drivers::health::{
     Checked, Links, Services, expiries, first_expiry, is_full, retry_until,
 };
+use crate::drivers::kubernetes_client::Server;
 use crate::drivers::records::ControlPlaneRecord;
 use crate::drivers::services::UNITS;
 use crate::engine::chain;
@@ -137,7 +138,7 @@ impl NodeCheck<'_> {
                 if answer != Some(Administrators::Admitted) {
                     return None;
                 }
-                self.failed_write(api.as_ref()?, address, credentials?).await
+                failed_write(api.as_ref()?).await
             },
             async { timeout(VERSION_LIMIT, api.as_ref()?.version()).await.ok()?.ok() },
             first_expiry(self.host, &leaves)
@@ -271,31 +272,7 @@ impl NodeCheck<'_> {
     }
 
     async fn open(&self, address: SocketAddr, credentials: &Credentials) -> Option<Api> {
-        let stream = self.host.forward(&address.to_string()).await.ok()?;
-        Api::open(stream, address.ip(), credentials).await.ok()
-    }
-
-    /// Returns the reason why a ready API server does not accept a write. Throttling, and a refusal by a webhook or a policy, are no
-    /// fault of the server.
-    async fn failed_write(
-        &self,
-        api: &Api,
-        address: SocketAddr,
-        credentials: &Credentials,
-    ) -> Option<String> {
-        let attempt = async || {
-            let mut error = api.try_write().await.err()?;
-            // `--goaway-chance` closes a connection at random.
-            if matches!(error, CallError::Broken(..))
-                && let Some(api) = self.open(address, credentials).await
-            {
-                error = api.try_write().await.err()?;
-            }
-            let is_excused =
-                error.status() == Some(429) || error.refusal().is_some_and(names_admission);
-            (!is_excused).then(|| chain(&error))
-        };
-        retry_until(attempt, Option::is_none).await
+        Server::at(address).open(self.host, credentials).await?.ok()
     }
 
     fn controller_address(&self, component: Component) -> SocketAddr {
@@ -338,6 +315,18 @@ impl NodeCheck<'_> {
             serving.flat_map(|(index, it)| expiries(Expiring::Serving(index), &it.certificate));
         Ok(front_proxy.into_iter().chain(serving).collect())
     }
+}
+
+/// Returns the reason why a ready API server does not accept a write. Throttling, and a refusal by a webhook or a policy, are no fault
+/// of the server.
+async fn failed_write(api: &Api) -> Option<String> {
+    let attempt = async || {
+        let error = api.try_write().await.err()?;
+        let is_excused =
+            error.status() == Some(429) || error.refusal().is_some_and(names_admission);
+        (!is_excused).then(|| chain(&error))
+    };
+    retry_until(attempt, Option::is_none).await
 }
 
 /// Returns true if the loss of a dependency can cause this problem.

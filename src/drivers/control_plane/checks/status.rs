@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use clients::kubernetes::Api;
 use host::HostError;
 use planner::health::Unusable;
 use planner::kubernetes::{ConfigMap, all_nodes, all_pods};
@@ -11,6 +10,7 @@ use planner::pki::rotation::issuers;
 use time::OffsetDateTime;
 
 use crate::drivers::control_plane::access::{Access, credentials};
+use crate::drivers::kubernetes_client::Server;
 use crate::engine::{Fleet, FleetKey};
 
 /// The status of a control plane.
@@ -56,9 +56,7 @@ pub async fn previous_ca_users(fleet: &Fleet, access: &Access) -> Option<Vec<Str
     // Only the first API server that answers a small request gets the large ones.
     let asked = fleet.first(async |key, host| {
         let answer = async {
-            let at = access.nodes.get(&key)?;
-            let stream = host.forward(&at.to_string()).await.ok()?;
-            let api = Api::open(stream, at.ip(), credentials).await.ok()?;
+            let api = Server::at(*access.nodes.get(&key)?).open(&host, credentials).await?.ok()?;
             let kube_proxy = api.get(&ConfigMap::of_kube_proxy()).await.ok()?;
             Some((api, kube_proxy))
         };

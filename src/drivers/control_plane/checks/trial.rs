@@ -12,8 +12,8 @@ use planner::trial::{Check, Outcome, Outcomes, Report};
 use tokio::time::timeout;
 
 use super::leaders::{Evidence, lasting_leader};
-use crate::drivers::control_plane::observe::readiness::Server;
 use crate::drivers::control_plane::{CONTROLLERS, ControlPlane};
+use crate::drivers::kubernetes_client::Server;
 use crate::drivers::trial::{Tried, ask_api, on_host};
 use crate::engine::record::Claim;
 use crate::engine::{Fleet, FleetKey};
@@ -40,9 +40,9 @@ impl Tried for ControlPlane<'_> {
             observation.socket(&self.layouts[key], desired, Component::ApiServer),
         );
         let ca = &observation.ca().unwrap_or_default();
-        let open = |stream| Api::open(stream, server.identity, credentials);
         let managers = &self.managers().await;
         let check = async |host: Host| {
+            let open = |stream| server.open_over(stream, &host, credentials);
             let write =
                 |stream| async { open(stream).await?.try_write().await.map(|()| Outcome::Passed) };
             let admit = |stream| async { try_admission(&open(stream).await?).await };

@@ -20,10 +20,10 @@ use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
 use crate::drivers::control_plane::access::{Access, credentials};
-use crate::drivers::control_plane::observe::readiness::Server;
 use crate::drivers::control_plane::{
     ControlPlane, HostLayout, HostObservation, PostponedWork, RunConfig,
 };
+use crate::drivers::kubernetes_client::Server;
 use crate::engine::{Fleet, FleetKey, Run, Stopped, World, causes, chain, converge};
 
 const NAME: &str = "extension-apiserver-authentication";

@@ -13,9 +13,9 @@ use planner::health::{CommonCause, Space};
 use planner::name::Name;
 use tokio::time::{Instant, sleep};
 
-use crate::drivers::control_plane::observe::readiness::Server;
 use crate::drivers::control_plane::{ControlPlane, Probed, probe_endpoint};
 use crate::drivers::etcd_client;
+use crate::drivers::kubernetes_client::Server;
 use crate::engine::{FleetKey, chain};
 
 /// The number of Secrets that are rewritten concurrently.
@@ -116,7 +116,7 @@ impl Rewrite<'_> {
             match list.read_page(&api).await {
                 Ok(true) => break,
                 Ok(false) => progressed = Instant::now(),
-                // `--goaway-chance` ends a connection after about a thousand requests.
+                // The API server may be restarting.
                 Err(CallError::Broken(..)) if progressed.elapsed() < STALL_LIMIT => {
                     sleep(RETRY_PAUSE).await;
                     api = self.connect().await?;

@@ -13,9 +13,10 @@ use planner::name::List;
 use planner::undecryptable::UndecryptableSecret;
 use tokio::time::{Instant, timeout};
 
-use super::readiness::{OBSERVATION_LIMIT, Server};
+use super::readiness::OBSERVATION_LIMIT;
 use crate::drivers::control_plane::access::{ADMINISTRATORS, Access, credentials};
 use crate::drivers::control_plane::{CONTROLLERS, ControlPlane, HostObservation, PostponedWork};
+use crate::drivers::kubernetes_client::Server;
 use crate::engine::Fleet;
 
 /// The time in which a standby takes a vacant lease, unless something prevents it.

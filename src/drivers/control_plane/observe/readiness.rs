@@ -2,7 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "waits for components by the clock")]
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use clients::kubernetes::{Api, CallError, Credentials, holder_host};
@@ -15,6 +15,7 @@ use super::cluster::{Reported, refuses_writes};
 use super::running::{flag, socket};
 use crate::drivers::control_plane::access::PROVIDER;
 use crate::drivers::control_plane::{ControlPlane, HostLayout, HostObservation};
+use crate::drivers::kubernetes_client::Server;
 use crate::drivers::signing::ClientKey;
 use crate::engine::{FleetKey, poll_until};
 
@@ -194,14 +195,6 @@ fn leader(
     }
 }
 
-/// The address and TLS identity of an API server.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Server {
-    pub(crate) at: SocketAddr,
-    /// An IP address that is in the server's certificate.
-    pub(crate) identity: IpAddr,
-}
-
 impl Server {
     /// Verifies the server by the IP of the `kubernetes` service. Every server's certificate has it, even while the node's address
     /// changes.
@@ -215,15 +208,6 @@ impl Server {
         let at = socket(arguments)?;
         let range = flag(arguments, "--service-cluster-ip-range=")?.split(',').next()?;
         Some(Self { at, identity: range.parse::<Cidr>().ok()?.second() })
-    }
-
-    pub(crate) async fn open(
-        self,
-        host: &Host,
-        credentials: &Credentials,
-    ) -> Option<Result<Api, CallError>> {
-        let stream = host.forward(&self.at.to_string()).await.ok()?;
-        Some(Api::open(stream, self.identity, credentials).await)
     }
 }
 

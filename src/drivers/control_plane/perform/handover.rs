@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::drivers::control_plane::ControlPlane;
 use crate::drivers::control_plane::access::api_server::{credentials, is_at_rest};
-use crate::drivers::control_plane::observe::readiness::Server;
+use crate::drivers::kubernetes_client::Server;
 use crate::engine::{FleetKey, poll_until};
 
 /// The two components that elect a leader.

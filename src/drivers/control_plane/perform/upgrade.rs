@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use clients::kubernetes::Api;
+use crate::drivers::kubernetes_client::Server;
 use formats::backup::Upgrade;
 use host::HostError;
 use planner::control_plane::upgrade_advice::DEPRECATED_APIS;
@@ -36,8 +36,9 @@ pub async fn usage(fleet: &Fleet, access: &Access) -> Usage {
             reason: chain(&error),
         };
         let (server, credentials) = (access.nodes[&key], credentials(&host, &access.name).await?);
-        let stream = host.forward(&server.to_string()).await?;
-        let api = Api::open(stream, server.ip(), &credentials).await.map_err(failed)?;
+        let stream = Box::new(host.forward(&server.to_string()).await?);
+        let api =
+            Server::at(server).open_over(stream, &host, &credentials).await.map_err(failed)?;
         let nodes = all_nodes();
         tokio::try_join!(api.metric(DEPRECATED_APIS), api.list::<Node>(&nodes, "")).map_err(failed)
     });

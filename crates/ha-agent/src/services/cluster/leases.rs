@@ -231,7 +231,7 @@ impl<'a, C: Fn() -> Result<Credentials, Failure>> Leases<'a, C> {
         let mut servers = self.servers.borrow().clone();
         servers.insert(self.settings.server);
         let once = async |at| Ok(open(at, credentials).await?.release_lease(lease, holder).await?);
-        // A last renewal may still be under way, and an API server closes some connections.
+        // A last renewal may still be under way.
         let attempt = async |at| match once(at).await {
             Ok::<_, Failure>(()) => Ok(()),
             Err(_) => once(at).await,
@@ -241,7 +241,8 @@ impl<'a, C: Fn() -> Result<Credentials, Failure>> Leases<'a, C> {
 }
 
 async fn open(at: SocketAddr, credentials: &Credentials) -> Result<Api, Failure> {
-    Ok(Api::open(connect(at).await?, at.ip(), credentials).await?)
+    let reconnect = move || async move { connect(at).await.ok() };
+    Ok(Api::open_reconnecting(connect(at).await?, reconnect, at.ip(), credentials).await?)
 }
 
 impl Leader {

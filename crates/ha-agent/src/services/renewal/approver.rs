@@ -69,7 +69,7 @@ pub(super) async fn run(root: &Root, settings: &Approver) {
 /// Connects to the host's API server as an administrator.
 pub(super) async fn connect(root: &Root, settings: &Approver) -> Result<Api, Box<dyn Error>> {
     let (stream, _) = local_port::connect(&settings.server.to_string()).await?;
-    Ok(Api::open(stream, settings.server.ip(), &credentials(root, settings)?).await?)
+    Ok(local_port::open_api(stream, settings.server, &credentials(root, settings)?).await?)
 }
 
 /// Issues the credentials of an administrator, which are valid for a few minutes.
