@@ -47,6 +47,7 @@ impl State {
             selinux: if self.enforces_selinux { "enforcing" } else { "" }.to_owned(),
             open_files: 1 << 20,
             addresses: self.addresses.clone(),
+            listeners: self.listeners.clone(),
             disks: request.disks.iter().map(disk).collect(),
             units: request.units.iter().map(|it| self.unit(it)).collect(),
             files: request.files.iter().map(|it| self.file(it)).collect(),

@@ -112,6 +112,12 @@ impl FakeHost {
         self.state().enforces_selinux = true;
     }
 
+    /// Makes another program listen on a TCP port of this address.
+    pub fn occupy_port(&self, address: &str, port: u16) {
+        let (address, port) = (address.to_owned(), port.into());
+        self.state().listeners.push(agent_api::Listener { address, port, ..Default::default() });
+    }
+
     /// Returns true if a process can bind to the address. A host that was given no addresses has all of them.
     pub fn has_address(&self, address: std::net::IpAddr) -> bool {
         let own = &self.state().addresses;

@@ -8,7 +8,7 @@ use agent_api::file::Kind;
 use agent_api::service_request::Action;
 use agent_api::{
     Address, Artifact, Claim, EnsurePackagesReply, InstalledFile, InstalledVersion, JournalEntry,
-    ListenReply, OperatingSystem, Package, Project, Record,
+    ListenReply, Listener, OperatingSystem, Package, Project, Record,
 };
 use sha256::Sha256;
 use tokio_util::sync::CancellationToken;
@@ -55,6 +55,8 @@ pub(super) struct State {
     /// The issuer that each reachable OIDC discovery document names, by the URL of the document.
     pub(super) issuers: BTreeMap<String, String>,
     pub(super) addresses: Vec<Address>,
+    /// The sockets of programs that the provider has not started.
+    pub(super) listeners: Vec<Listener>,
     pub(super) enforces_selinux: bool,
     /// The directory from which the host's services run binaries, if it is not the configured one.
     pub(super) other_directory: String,
@@ -131,6 +133,7 @@ impl State {
             walls: BTreeSet::new(),
             issuers: BTreeMap::new(),
             addresses: Vec::new(),
+            listeners: Vec::new(),
             enforces_selinux: false,
             other_directory: String::new(),
             conflicts: ListenReply::default(),

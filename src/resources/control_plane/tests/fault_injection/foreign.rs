@@ -64,3 +64,12 @@ async fn keeps_added_encryption_key() {
     engine.apply(&machines, Some(&last)).await.unwrap();
     assert_eq!(host.file(path).unwrap(), own.as_bytes());
 }
+
+#[tokio::test(start_paused = true)]
+async fn refuses_port_of_other_control_plane() {
+    let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
+    machines.host(HOSTS[0]).occupy_port("127.0.0.1", 10257);
+    let why = engine.apply(&machines, Some(&plain("a1"))).await.unwrap_err();
+    assert!(why.contains("port 10257 of 127.0.0.1 is already in use"), "{why}");
+    assert_eq!(machines.changes(), [""; 0]);
+}

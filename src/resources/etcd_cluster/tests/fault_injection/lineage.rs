@@ -1,6 +1,6 @@
 //! Tests of restores from the snapshots of another cluster: an ancestor, a successor or a stranger.
 
-use formats::backup::lineage::{inherits, successor_id};
+use formats::backup::lineage::inherits;
 use serde_json::{Value as Json, json};
 
 use super::restores::{another, keep_snapshots, restore};
@@ -10,13 +10,14 @@ use crate::engine::record::{FORMAT, Record};
 /// The id of a cluster whose hosts and state are lost.
 const ANCESTOR: &str = "11111111-1111-4111-8111-111111111111";
 
-fn keep_snapshots_of_ancestor(machines: &Machines) {
+/// Puts two snapshots on the second host. `owners` has the ID of the cluster that has taken each, beginning with the older one.
+fn keep_snapshots_of(machines: &Machines, owners: [&str; 2]) {
     keep_snapshots(machines);
-    for path in ["/srv/etcd/prod.n.1.json", "/srv/etcd/prod.n.2.json"] {
+    for (path, owner) in ["/srv/etcd/prod.n.1.json", "/srv/etcd/prod.n.2.json"].iter().zip(owners) {
         another(machines, path);
         let host = machines.host(HOSTS[1]);
         let text = String::from_utf8(host.file(path).unwrap()).unwrap();
-        host.edit(path, text.replace("another", ANCESTOR).as_bytes());
+        host.edit(path, text.replace("another", owner).as_bytes());
     }
 }
 
@@ -29,7 +30,7 @@ fn restore_again(more: &Json) -> Json {
 #[tokio::test(start_paused = true)]
 async fn restores_snapshots_of_cluster_it_was_created_from() {
     let (machines, mut terraform) = (Machines::new(&HOSTS), super::new_engine());
-    keep_snapshots_of_ancestor(&machines);
+    keep_snapshots_of(&machines, [ANCESTOR; 2]);
     machines.keep_checkpoints();
     let first = spec("b2", restore(json!({})));
     terraform.apply(&machines, Some(&first)).await.unwrap();
@@ -50,7 +51,7 @@ async fn restores_snapshots_of_cluster_it_was_created_from() {
 async fn restores_snapshot_of_unrelated_cluster_on_request() {
     let (machines, mut terraform) = (Machines::new(&HOSTS), super::new_engine());
     terraform.apply(&machines, Some(&spec("b2", json!({})))).await.unwrap();
-    keep_snapshots_of_ancestor(&machines);
+    keep_snapshots_of(&machines, [ANCESTOR; 2]);
     let named = restore_again(&json!({"snapshot": "prod.n.1"}));
     let why = terraform.apply(&machines, Some(&named)).await.unwrap_err();
     assert!(why.contains(&format!("set `restore.cluster_resource` to {ANCESTOR:?}")), "{why}");
@@ -59,10 +60,10 @@ async fn restores_snapshot_of_unrelated_cluster_on_request() {
     assert!(terraform.has_empty_plan(&machines, Some(&allowed)).await);
 }
 
-/// Returns the ID of a new cluster that is created from the snapshots of [`ANCESTOR`] with these further arguments of `restore`.
-async fn id_after_creation(more: Json) -> String {
+/// Returns the ID of a new cluster that is created from the snapshots of `ancestor` with these further arguments of `restore`.
+async fn id_after_creation(ancestor: &str, more: Json) -> String {
     let (machines, mut terraform) = (Machines::new(&HOSTS), super::new_engine());
-    keep_snapshots_of_ancestor(&machines);
+    keep_snapshots_of(&machines, [ancestor; 2]);
     terraform.apply(&machines, Some(&spec("b2", restore(more)))).await.unwrap();
     let record = machines.host(HOSTS[1]).record("etcd_cluster-prod").unwrap();
     Record::parse(FORMAT, &record).unwrap().id
@@ -70,8 +71,12 @@ async fn id_after_creation(more: Json) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn relates_successor_but_not_clone_to_original() {
-    assert!(inherits(&id_after_creation(json!({})).await, ANCESTOR, 2));
-    assert!(!inherits(&id_after_creation(json!({"clone_of": "prod"})).await, ANCESTOR, 2));
+    assert!(inherits(&id_after_creation(ANCESTOR, json!({})).await, ANCESTOR, 2));
+    assert!(!inherits(
+        &id_after_creation(ANCESTOR, json!({"clone_of": "prod"})).await,
+        ANCESTOR,
+        2
+    ));
 }
 
 #[tokio::test(start_paused = true)]
@@ -80,11 +85,19 @@ async fn refuses_snapshot_of_cluster_that_was_created_from_it() {
     terraform.apply(&machines, Some(&spec("b2", json!({})))).await.unwrap();
     let host = machines.host(HOSTS[1]);
     let own = Record::parse(FORMAT, &host.record("etcd_cluster-prod").unwrap()).unwrap().id;
-    keep_snapshots_of_ancestor(&machines);
-    let path = "/srv/etcd/prod.n.1.json";
-    let text = String::from_utf8(host.file(path).unwrap()).unwrap();
-    host.edit(path, text.replace(ANCESTOR, &successor_id(&own, ANCESTOR, 0)).as_bytes());
+    let successor = id_after_creation(&own, json!({})).await;
+    keep_snapshots_of(&machines, [&successor; 2]);
     let named = restore_again(&json!({"snapshot": "prod.n.1"}));
     let why = terraform.apply(&machines, Some(&named)).await.unwrap_err();
     assert!(why.contains("belongs to another cluster"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn recovers_from_latest_snapshot_after_second_disaster() {
+    let successor = id_after_creation(ANCESTOR, json!({})).await;
+    let (machines, mut terraform) = (Machines::new(&HOSTS), super::new_engine());
+    keep_snapshots_of(&machines, [ANCESTOR, &successor]);
+    terraform.apply(&machines, Some(&spec("b2", restore(json!({}))))).await.unwrap();
+    let restored = machines.host(HOSTS[1]).file("/var/lib/etcd/prod/member/snapshot");
+    assert_eq!(restored, Some(b"the data of snapshot 2".to_vec()));
 }

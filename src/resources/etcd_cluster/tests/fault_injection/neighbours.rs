@@ -88,3 +88,21 @@ async fn deletes_releases_that_it_cannot_return_to() {
     removals.retain(|it| it.contains("remove etcd 3."));
     assert_eq!(removals, ["3.5.33", "3.6.14"].map(|it| format!("{}: remove etcd {it}", HOSTS[0])));
 }
+
+/// Up to febfdc63, the services of all clusters on a host used these copies of the agent.
+#[tokio::test(start_paused = true)]
+async fn keeps_agent_of_neighbour() {
+    let (machines, mut engine) = (Machines::new(&HOSTS), new_engine());
+    let host = machines.host(HOSTS[0]);
+    let copies =
+        ["renewal", "defragmentation"].map(|it| format!("/usr/local/lib/ha/{it}/ha-agent"));
+    for path in &copies {
+        host.edit(path, b"another release");
+    }
+    for config in [Some(spec("a1", json!({}))), None] {
+        engine.apply(&machines, config.as_ref()).await.unwrap();
+        for path in &copies {
+            assert_eq!(host.file(path), Some(b"another release".to_vec()), "{path}");
+        }
+    }
+}

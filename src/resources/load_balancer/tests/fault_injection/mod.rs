@@ -11,6 +11,7 @@ mod forecasts;
 mod hand_edits;
 mod instances;
 mod moves;
+mod neighbours;
 mod trials;
 
 use std::collections::HashMap;
