@@ -67,6 +67,8 @@ const VISIBILITY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Initial and maximum pause before the servers are tried again.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// The time that must be left for another attempt. One that the deadline cuts off would hide the cause of the earlier failures.
+const SHORTEST_ATTEMPT: Duration = Duration::from_millis(200);
 
 /// Reconciler of one record set, with the client for its name servers.
 #[derive(Debug)]
@@ -303,7 +305,8 @@ impl Run<'_> {
                 Err(Stopped::Cancelled { may_have_run: self.has_acted })
             }
             () = sleep_until(until.min(self.limits.by)) => {
-                if until < self.limits.by { Ok(()) } else { Err(too_late()) }
+                let has_time = Instant::now() + SHORTEST_ATTEMPT < self.limits.by;
+                if has_time { Ok(()) } else { Err(too_late()) }
             }
         }
     }

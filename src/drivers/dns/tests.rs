@@ -177,6 +177,19 @@ async fn retries_failing_server() {
 }
 
 #[tokio::test]
+async fn keeps_cause_when_time_runs_out() {
+    let server = FakeServer::start().await;
+    server.goes_wrong(&[Quirk::Code(ResponseCode::ServFail), Quirk::Lost]);
+    let (key, settings): (Key, _) = (API.parse().unwrap(), settings(&[&server]));
+    let desired = Desired { records: records(&key, "10.0.0.1/30"), owned: None, adopts: false };
+    // After the first pause, too little time is left for an answer.
+    let limits = limits(Duration::from_millis(400));
+    let stopped = RecordReconciler::new(&settings, &key).reach(&desired, &limits).await;
+    let text = stopped.unwrap_err().to_string();
+    assert!(text.contains("the server returned SERVFAIL"), "{text}");
+}
+
+#[tokio::test]
 async fn stops_at_refusal() {
     let case = Case {
         quirks: &[Quirk::Code(ResponseCode::Refused)],
