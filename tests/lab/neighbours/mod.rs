@@ -1,6 +1,6 @@
 //! The commands and the operations of the guides on one of two clusters that share hosts, while clients use the other one.
 //!
-//! `CHAPTERS=clones,removal` runs only these chapters, and `RELEASE=last` runs them with the last release.
+//! `CHAPTERS=clones,removal` runs only these chapters.
 
 mod scene;
 

@@ -2,15 +2,12 @@
 //! first control plane host `cp1`.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::Instant;
 
 use harness::engine::Engine;
 use harness::lab::clients::Clients;
 use harness::lab::nodes::pool;
 use harness::lab::stacked::Stacked;
-use harness::paths;
-use harness::release::Release;
 use harness::run::Run;
 use harness::versions::{ETCD, ETCD_PREVIOUS_PATCH, KUBERNETES};
 
@@ -34,8 +31,6 @@ pub(super) struct Neighbours {
     /// The clients of prod.
     clients: Option<Clients>,
     pub(super) on: Stacked,
-    /// The directory with the provider.
-    provider: PathBuf,
     /// Empty once staging is destroyed.
     pub(super) staging: Arguments,
 }
@@ -43,14 +38,9 @@ pub(super) struct Neighbours {
 impl Neighbours {
     /// Creates both clusters in one apply. Returns `None` if this machine cannot run a lab.
     pub(super) fn create() -> Option<Self> {
-        let mut on = Stacked::with_nodes(Engine::Terraform, 6)?;
-        let mut provider = paths::built();
-        if let Some(release) = Release::requested() {
-            on.use_release(&release);
-            release.provider().clone_into(&mut provider);
-        }
+        let on = Stacked::with_nodes(Engine::Terraform, 6)?;
         on.offer_etcd(&[ETCD_PREVIOUS_PATCH]);
-        let mut it = Self { clients: None, on, provider, staging: Arguments::new() };
+        let mut it = Self { clients: None, on, staging: Arguments::new() };
         it.staging = it.arguments("staging", &STAGING, 72);
         it.set("etcd_version", &format!("{ETCD_PREVIOUS_PATCH:?}"));
         for (name, port) in [
@@ -160,7 +150,7 @@ impl Neighbours {
     /// Runs a command of the provider.
     pub(super) fn run(&self, line: &str) -> Run {
         let words: Vec<&str> = line.split(' ').collect();
-        let mut command = self.on.at.command_of_provider_in(&self.provider, &words);
+        let mut command = self.on.at.provider_command(&words);
         // `support` writes its archive into the current directory.
         let run = Run::new(line, &command.current_dir(self.on.at.path("")).output().unwrap());
         eprintln!("$ {}", run.text);
