@@ -68,6 +68,11 @@ impl Rotation {
         signer.is_none_or(|it| chain::permits(&chain::path(it), name))
     }
 
+    /// Returns true if the main CA is in the rotation file, from which the controller manager's signer is derived.
+    pub(super) fn has_signer(&self) -> bool {
+        self.ring.cas.contains_key(MAIN)
+    }
+
     /// Returns true if the host has a rotation file.
     pub(super) fn is_recorded(&self) -> bool {
         0 < self.ring.revision

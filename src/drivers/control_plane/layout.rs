@@ -213,6 +213,7 @@ impl HostLayout {
         version: Version,
         keyring: &Keyring,
     ) -> Result<Wanted, HostError> {
+        let desired = &*desired.with_signer_of(keyring);
         let it = service(desired, component, self.placement, version, &self.reported);
         let definition = Definition::new(it).map_err(|err| HostError::Failed {
             host: self.host.clone(),

@@ -65,6 +65,10 @@ impl Process {
         if let Some(missing) = it.files().find(|path| host.file(path).is_none()) {
             return Err(format!("there is no {missing}"));
         }
+        let signer = it.flag("cluster-signing-cert-file").and_then(|it| host.file(it));
+        if signer.is_some_and(|it| Certificate::parse_all(&it).is_ok_and(|all| all.len() != 1)) {
+            return Err("error reading CA cert file: expected 1 certificate".to_owned());
+        }
         Ok(it)
     }
 

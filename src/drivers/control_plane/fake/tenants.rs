@@ -49,6 +49,8 @@ pub(crate) struct Tenants {
     pub(crate) other_bytes: i64,
     /// The size of etcd's file, which never shrinks.
     pub(crate) file_bytes: i64,
+    /// The path of each request for all nodes or all pods.
+    pub(crate) large_lists: Vec<String>,
     /// The time of each write that has left a previous version in etcd.
     history: Vec<Instant>,
 }
@@ -76,6 +78,9 @@ impl Tenants {
         let path = request.path.as_str();
         if path != "/livez" && self.flooded_until.is_some_and(|it| Instant::now() < it) {
             return Some((429, THROTTLED.to_owned()));
+        }
+        if matches!(path, "/api/v1/nodes" | "/api/v1/pods") {
+            self.large_lists.push(path.to_owned());
         }
         let writes_lease = path.contains("/leases/") && request.method == "PATCH";
         match self.lease_obstacle {

@@ -100,7 +100,12 @@ impl HostReply<'_> {
                     .to_owned(),
         })?;
         let first = self.content(&self.layout.pki(keys::SECRETBOX)).and_then(keys::secret);
-        Ok(Keyring { first, ca_mark: self.ca_rotation.mark.clone(), ..stored })
+        Ok(Keyring {
+            first,
+            ca_mark: self.ca_rotation.mark.clone(),
+            has_signer: self.ca_rotation.has_signer(),
+            ..stored
+        })
     }
 
     /// Returns the installed versions, without the desired one if it contradicts a pinned checksum, and the drift in that case.

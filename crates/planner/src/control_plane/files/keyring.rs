@@ -3,6 +3,7 @@
 //! A node keeps all these keys in one file, so that each phase is one write. Encryption keys are never deleted from that file, because
 //! etcd snapshots need them.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 use std::time::Duration;
@@ -93,6 +94,9 @@ pub struct Keyring {
     /// An identifier of the node's CAs, which are also stored separately. Empty for the original CAs.
     #[serde(skip)]
     pub ca_mark: String,
+    /// True if the node has the files with which the controller manager signs during and after a CA rotation.
+    #[serde(skip)]
+    pub has_signer: bool,
     /// The state of the rotation, which determines the use of each key.
     pub rotation: Rotation,
     /// The encryption keys after the first one.
@@ -114,6 +118,17 @@ pub struct Keyring {
 impl fmt::Debug for Keyring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Keyring").field(&self.rotation).finish()
+    }
+}
+
+impl Desired {
+    /// Returns the spec for a node with this keyring. A node keeps its signer when `ca` is removed from the configuration, because
+    /// `ca.crt` may then hold two certificates, or one that does not match the original key.
+    pub fn with_signer_of(&self, keyring: &Keyring) -> Cow<'_, Self> {
+        if self.manages_ca || !keyring.has_signer {
+            return Cow::Borrowed(self);
+        }
+        Cow::Owned(self.edited(|spec| spec.manages_ca = true))
     }
 }
 

@@ -178,7 +178,7 @@ impl StartSettings {
                 ControllerManager {
                     pod_cidrs: texts(pod_cidrs),
                     service_cidrs: texts(service_cidrs),
-                    has_own_signer: *manages_ca,
+                    has_own_signer: *manages_ca || keyring.has_signer,
                 }
             }),
         }

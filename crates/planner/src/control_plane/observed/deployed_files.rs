@@ -29,7 +29,7 @@ pub fn settings(
 ) -> Option<Settings> {
     let found = parse(&at.service(component), unit, environment).ok()?;
     let version = at.version(component, &found.program)?;
-    let mut wanted = service(desired, component, placement, version, at);
+    let mut wanted = service(&desired.with_signer_of(keyring), component, placement, version, at);
     // Units of earlier provider versions lack these settings, which need no restart.
     wanted.avoids_inherited_proxy = found.avoids_inherited_proxy;
     wanted.has_environment_file = found.has_environment_file;

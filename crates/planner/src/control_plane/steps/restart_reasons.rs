@@ -89,6 +89,11 @@ const SETTINGS: &[(&str, CopySetting)] = &[
     }),
 ];
 
+/// Returns the keyring of a node that has this spec, without its keys.
+fn keyring_after(spec: &Desired) -> Keyring {
+    Keyring { has_signer: spec.manages_ca, ..Keyring::default() }
+}
+
 /// Returns true if two pairs of spec and node render the same unit and files for a component, apart from the version.
 pub fn renders_same(
     component: Component,
@@ -96,12 +101,14 @@ pub fn renders_same(
     now: (&Desired, &Name),
 ) -> bool {
     let version = before.0.version;
+    let keyring = keyring_after(before.0);
     let render = |(desired, key): (&Desired, &Name)| {
         // The host's root directory is the same for both specs.
         let layout = Layout::new(&desired.name, "").ok()?;
         let placement = *desired.nodes.get(key)?;
-        let unit = service(desired, component, placement, version, &layout);
-        Some((unit, files(desired, component, placement, &layout, &Keyring::default())))
+        let unit =
+            service(&desired.with_signer_of(&keyring), component, placement, version, &layout);
+        Some((unit, files(desired, component, placement, &layout, &keyring)))
     };
     starts_same(component, before, now) && render(before) == render(now)
 }
@@ -113,9 +120,10 @@ pub fn starts_same(
     now: (&Desired, &Name),
 ) -> bool {
     let version = before.0.version;
+    let keyring = keyring_after(before.0);
     let settings = |(desired, key): (&Desired, &Name)| {
         let placement = *desired.nodes.get(key)?;
-        Some(StartSettings::new(desired, component, placement, version, &Keyring::default()))
+        Some(StartSettings::new(desired, component, placement, version, &keyring))
     };
     let loses_proxy = component == Component::ApiServer
         && (before.0.route, now.0.route) == (Route::Proxy, Route::Direct);

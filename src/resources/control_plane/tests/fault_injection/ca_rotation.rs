@@ -1,7 +1,13 @@
 //! CA rotations that are refused, reversed, interrupted, or overtaken by an expiry.
 
+use tfplugin::model::decode;
+use tfplugin::path::Path;
+
 use super::*;
 use crate::attributes::ca_settings::tests::{as_json, constrain, expire, own_ca};
+use crate::attributes::control_plane_access::open;
+use crate::drivers::control_plane::previous_ca_users;
+use crate::resources::control_plane::model::ControlPlaneModel;
 
 const PKI: &str = "/etc/kubernetes-prod/pki";
 
@@ -46,6 +52,35 @@ async fn refuses_unusable_ca_and_reverses_rotation() {
     assert!(engine.has_empty_plan(&machines, Some(&end)).await);
     assert_eq!(file(&machines, "ca.crt"), first);
     assert_ne!(machines.host(HOSTS[0]).processes(), before, "services still trust the other CA");
+}
+
+#[tokio::test(start_paused = true)]
+async fn keeps_signer_when_ca_is_removed_after_rotation() {
+    let (machines, mut engine) = created().await;
+    let ca = as_json(&own_ca("company", |_| ()));
+    for trusts in [true, false] {
+        let spec = with(json!({"ca": ca, "trust_previous_ca": trusts}));
+        engine.apply(&machines, Some(&spec)).await.unwrap();
+    }
+    let before = machines.host(HOSTS[0]).processes();
+    engine.apply(&machines, Some(&plain("a1"))).await.unwrap();
+    assert!(engine.has_empty_plan(&machines, Some(&plain("a1"))).await);
+    assert_eq!(machines.host(HOSTS[0]).processes(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lists_nodes_and_pods_once_and_only_during_rotation() {
+    let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
+    for (generation, expected) in [(1, &[][..]), (2, &["/api/v1/nodes", "/api/v1/pods"])] {
+        let config = spec("a1 b2 c3", &json!({"rotations": {"ca": generation}}));
+        engine.apply(&machines, Some(&config)).await.unwrap();
+        let state: ControlPlaneModel = decode(&engine.stored.as_ref().unwrap().state).unwrap();
+        let opened = open(&state.access, &Path::root("access"), &engine.client(&machines));
+        let (access, fleet) = opened.ok().unwrap();
+        machines.programs().tenants.large_lists.clear();
+        previous_ca_users(&fleet, &access).await;
+        assert_eq!(machines.programs().tenants.large_lists, expected);
+    }
 }
 
 /// The provider is killed before each file that it writes for phase 3, also between the key and the certificate of the CA.
