@@ -27,31 +27,40 @@ pub struct Usage {
 }
 
 /// Returns the deprecated APIs that clients use, and the versions of the kubelets. Asks every API server, because each one knows only the
-/// requests that it has served.
+/// requests that it has served. Only one of them lists the nodes.
 pub async fn usage(fleet: &Fleet, access: &Access) -> Usage {
     let answers = fleet.observe(async |key, host| {
         let failed = |error| HostError::Failed {
             host: host.name().clone(),
-            call: "read the metrics and the nodes".to_owned(),
+            call: "read the metrics".to_owned(),
             reason: chain(&error),
         };
         let (server, credentials) = (access.nodes[&key], credentials(&host, &access.name).await?);
         let stream = Box::new(host.forward(&server.to_string()).await?);
         let api =
             Server::at(server).open_over(stream, &host, &credentials).await.map_err(failed)?;
-        let nodes = all_nodes();
-        tokio::try_join!(api.metric(DEPRECATED_APIS), api.list::<Node>(&nodes, "")).map_err(failed)
+        let samples = api.metric(DEPRECATED_APIS).await.map_err(failed)?;
+        Ok((api, samples))
     });
     let mut found = Usage::default();
+    let mut has_kubelets = false;
     for (key, answer) in answers.await {
-        let Ok((samples, nodes)) = answer else {
+        let Ok((api, samples)) = answer else {
             found.silent.push(key.to_string());
             continue;
         };
         found.deprecated_apis.extend(samples);
-        found
-            .kubelets
-            .extend(nodes.iter().map(|it| (it.name().to_owned(), it.kubelet_version().to_owned())));
+        if has_kubelets {
+            continue;
+        }
+        match api.list::<Node>(&all_nodes(), "").await {
+            Ok(nodes) => {
+                let kubelet = |it: &Node| (it.name().to_owned(), it.kubelet_version().to_owned());
+                found.kubelets = nodes.iter().map(kubelet).collect();
+                has_kubelets = true;
+            }
+            Err(_) => found.silent.push(key.to_string()),
+        }
     }
     found
 }
