@@ -340,7 +340,9 @@ impl Host {
             return Err(HostError::Unreachable { host: self.0.name.clone(), source });
         }
         let what = what.into();
+        let began = tokio::time::Instant::now();
         let answer = call(self.client()).await;
+        tracing::trace!(host = %self.0.name, took = ?began.elapsed(), call = what, "called the agent");
         answer.map(Response::into_inner).map_err(|it| self.explain(&what, &it))
     }
 

@@ -143,7 +143,7 @@ impl Directory {
         // The engine appends to its log.
         fs::write(&log, "").unwrap();
         let mut command = self.command(arguments);
-        command.env("TF_LOG_PROVIDER", "DEBUG").env("TF_LOG_PATH", &log);
+        command.env("TF_LOG_PROVIDER", "TRACE").env("TF_LOG_PATH", &log);
         let began = Instant::now();
         let run = self.output(&arguments.join(" "), command);
         let took = began.elapsed();
