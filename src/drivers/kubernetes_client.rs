@@ -15,12 +15,12 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Verifies the server by the address at which it is asked.
+    /// Returns the server at this address. Its certificate must contain that address.
     pub(crate) fn at(at: SocketAddr) -> Self {
         Self { at, identity: at.ip() }
     }
 
-    /// Connects through the server's host. Returns `None` if nothing listens.
+    /// Connects through the agent on the server's host. Returns `None` if the agent cannot open a connection to the server's port.
     pub(crate) async fn open(
         self,
         host: &Host,
@@ -30,7 +30,8 @@ impl Server {
         Some(self.open_over(Box::new(stream), host, credentials).await)
     }
 
-    /// Connects over a stream that `host` forwards to the server, and over further ones whenever the server ends the connection.
+    /// Connects over `stream`, which `host` forwards to the server. If the server later ends the connection, the client asks `host` for
+    /// a new stream.
     #[boxed]
     pub(crate) async fn open_over(
         self,

@@ -70,7 +70,7 @@ pub(super) async fn put<S: Serialize>(
         call: format!("write {path}"),
         reason: error.to_string(),
     })?;
-    host.make_directory(DIRECTORY, 0o755, ("", ""), true).await?;
+    host.make_shared_directory(DIRECTORY).await?;
     host.put(File { path, content, mode: 0o600, ..File::default() }).await.map(drop)
 }
 

@@ -130,7 +130,7 @@ pub async fn run_service(
 
 /// Writes the stamp of a service.
 pub(super) async fn put_stamp(host: &Locked, unit: &str, stamp: &[u8]) -> Result<(), HostError> {
-    host.make_directory(STAMPS, 0o755, ("", ""), true).await?;
+    host.make_shared_directory(STAMPS).await?;
     let content = stamp.to_vec();
     host.put(File { path: stamp_path(unit), content, mode: 0o600, ..File::default() })
         .await

@@ -17,7 +17,7 @@ use super::connect::Stream;
 /// detect a stopped agent.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_secs(8);
-/// Flow-control window. The HTTP/2 defaults make uploads slow on high-latency links. The agent uses the same sizes.
+/// Flow-control window. The HTTP/2 defaults make uploads slow on high-latency links.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 2 << 20;
 

@@ -1,30 +1,30 @@
 //! The connection to a host's agent, and the read-only calls.
 #![expect(
     clippy::disallowed_methods,
-    reason = "heartbeats are sent by the clock, and clocks are compared"
+    reason = "heartbeats are sent by the clock, and calls are timed"
 )]
 
+use std::collections::BTreeSet;
 use std::error::Error as _;
 use std::fmt;
 use std::net::SocketAddr;
-use std::ops::Deref;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use agent_api::agent_client::AgentClient;
 use async_recursion::async_recursion as boxed;
 use tokio::sync::{Mutex, MutexGuard};
-use tokio::time::interval;
+use tokio::time::{Instant, interval};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Code, Response, Status};
-use tracing::debug;
+use tracing::{debug, trace};
 
 use super::channel::{Broken, Channel, broken};
 use super::connect::{ConnectError, Stream};
 use super::messages::{
-    DialRequest, Dialled, FactsReply, FactsRequest, GetRecordsRequest, HeartbeatRequest,
-    HelloRequest, JournalEntry, ListenReply, ListenRequest, LogsRequest, ReadJournalRequest,
-    ReadReply, ReadRequest, Record,
+    DialRequest, Dialled, FactsRequest, GetRecordsRequest, HeartbeatRequest, HelloRequest,
+    JournalEntry, ListenReply, ListenRequest, LogsRequest, ReadJournalRequest, ReadReply,
+    ReadRequest, Record,
 };
 use super::{Cause, HostError, HostName, InstallDirectory};
 
@@ -34,40 +34,6 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 const FORMAT: u32 = 1;
 /// Maximum size of a gRPC message: the largest file, plus room for the other fields.
 const MESSAGE_LIMIT: usize = (16 << 20) + (64 << 10);
-
-/// The facts that a host reports about itself, and the offset of its clock from the local clock.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Facts {
-    reply: FactsReply,
-    /// Nanoseconds by which the host's clock is ahead of the local clock (negative if behind), beyond what the round trip explains.
-    pub ahead: i128,
-}
-
-impl Facts {
-    /// Creates facts from a given reply and clock offset, for tests of code that evaluates facts.
-    pub fn new(reply: FactsReply, ahead: i128) -> Self {
-        Self { reply, ahead }
-    }
-}
-
-impl Deref for Facts {
-    type Target = FactsReply;
-
-    fn deref(&self) -> &FactsReply {
-        &self.reply
-    }
-}
-
-/// Returns the offset of the host's `clock` in nanoseconds. The host read its clock between `asked` and `answered`, so any time in that
-/// interval counts as no offset.
-fn ahead(clock: i64, asked: SystemTime, answered: SystemTime) -> i128 {
-    let nanoseconds = |it: SystemTime| match it.duration_since(UNIX_EPOCH) {
-        Ok(since) => i128::try_from(since.as_nanos()).unwrap_or(i128::MAX),
-        Err(before) => -i128::try_from(before.duration().as_nanos()).unwrap_or(i128::MAX),
-    };
-    let (clock, asked, answered) = (i128::from(clock), nanoseconds(asked), nanoseconds(answered));
-    clock.saturating_sub(clock.clamp(asked, answered.max(asked)))
-}
 
 /// A connection to the agent of one host. Clones share the connection, which closes when the last clone is dropped.
 #[derive(Clone)]
@@ -81,6 +47,8 @@ struct Inner {
     client: AgentClient<Channel>,
     /// Held by the call that logs the transfers of all calls.
     logging: Mutex<()>,
+    /// The paths that [`Locked::make_shared_directory`](crate::Locked::make_shared_directory) has ensured over this connection.
+    shared_directories: Mutex<BTreeSet<String>>,
     _end: DropGuard,
 }
 
@@ -132,8 +100,16 @@ impl Host {
             return Err(ConnectError::Refused(text.into()));
         }
         tokio::spawn(send_heartbeats(client.clone(), end.clone()));
-        let (user, logging) = (reply.user, Mutex::default());
-        let inner = Inner { name, key, user, channel, client, logging, _end: end.drop_guard() };
+        let inner = Inner {
+            name,
+            key,
+            user: reply.user,
+            channel,
+            client,
+            logging: Mutex::default(),
+            shared_directories: Mutex::default(),
+            _end: end.drop_guard(),
+        };
         Ok(Self(Arc::new(inner)))
     }
 
@@ -157,23 +133,13 @@ impl Host {
         self.0.channel.is_open()
     }
 
+    pub(super) fn shared_directories(&self) -> &Mutex<BTreeSet<String>> {
+        &self.0.shared_directories
+    }
+
     /// Returns true if both values share one connection, and therefore its locks.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
-    }
-
-    /// Returns all requested facts about the host, in one round trip.
-    ///
-    /// # Errors
-    /// Fails if the connection fails or the agent cannot collect the facts; see [`HostError`].
-    #[boxed]
-    pub async fn facts(&self, request: FactsRequest) -> Result<Facts, HostError> {
-        let asked = SystemTime::now();
-        let call =
-            self.call("collect facts about the host", async |mut it| it.facts(request).await);
-        let reply = call.await?;
-        let ahead = ahead(reply.clock, asked, SystemTime::now());
-        Ok(Facts { reply, ahead })
     }
 
     /// Reads a regular file of at most `limit` bytes (0 means 16 MiB). A missing file is reported in the reply and is not an error.
@@ -340,9 +306,9 @@ impl Host {
             return Err(HostError::Unreachable { host: self.0.name.clone(), source });
         }
         let what = what.into();
-        let began = tokio::time::Instant::now();
+        let began = Instant::now();
         let answer = call(self.client()).await;
-        tracing::trace!(host = %self.0.name, took = ?began.elapsed(), call = what, "called the agent");
+        trace!(host = %self.0.name, took = ?began.elapsed(), call = what, "called the agent");
         answer.map(Response::into_inner).map_err(|it| self.explain(&what, &it))
     }
 
@@ -410,20 +376,5 @@ mod tests {
         assert_eq!(cause(&status).to_string(), "the host is shutting down");
         status.set_source(Arc::new(std::io::Error::other("broken pipe")));
         assert_eq!(cause(&status).to_string(), "broken pipe");
-    }
-
-    #[test]
-    fn tolerates_clock_within_round_trip() {
-        let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
-        let check = |clock: i64, expected: i128| {
-            assert_eq!(ahead(clock * 1_000_000_000, at(100), at(102)), expected * 1_000_000_000);
-        };
-        check(100, 0);
-        check(101, 0);
-        check(102, 0);
-        check(110, 8);
-        check(93, -7);
-        // The local clock was set back during the call.
-        assert_eq!(ahead(101_000_000_000, at(102), at(100)), -1_000_000_000);
     }
 }

@@ -189,6 +189,19 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.make_directory(request).await).await?.changed)
     }
 
+    /// Ensures a directory of root that the provider never removes. Only the first call on a connection takes a round trip.
+    ///
+    /// # Errors
+    /// Fails like [`Locked::make_directory`].
+    pub async fn make_shared_directory(&self, path: &str) -> Result<(), HostError> {
+        let mut made = self.shared_directories().lock().await;
+        if !made.contains(path) {
+            self.make_directory(path, 0o755, ("", ""), true).await?;
+            made.insert(path.to_owned());
+        }
+        Ok(())
+    }
+
     /// Changes the owner and group of a directory and of everything in it. Sets `mode` on the directory itself.
     ///
     /// # Errors

@@ -110,7 +110,7 @@ impl Installation {
 
     /// Writes the files, and leaves a running service as it is. The settings come last, so that an interrupted update is repeated.
     pub(super) async fn write(&self, host: &Locked) -> Result<(), HostError> {
-        host.make_directory(UNITS, 0o755, ("", ""), true).await?;
+        host.make_shared_directory(UNITS).await?;
         write_unit(host, self.unit_file.clone()).await?;
         if let Some(settings) = &self.settings {
             host.put(settings.clone()).await?;

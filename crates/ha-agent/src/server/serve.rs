@@ -23,8 +23,9 @@ use crate::options::Options;
 /// The interval and timeout of HTTP/2 pings. A network partition releases the locks within twice this time, whereas sshd alone would
 /// keep the connection for hours.
 const PING: Duration = Duration::from_secs(2);
-/// The flow control window. The HTTP/2 default makes uploads slow on links with high latency.
-const STREAM_WINDOW: u32 = 1 << 20;
+/// The flow control window. The HTTP/2 default makes uploads slow on links with high latency. One upload must leave room
+/// for other calls in the 2 MiB that sshd allows a channel.
+const STREAM_WINDOW: u32 = 3 << 19;
 const CONNECTION_WINDOW: u32 = 2 << 20;
 
 /// Greets the client and serves its calls. Returns once it is gone and all started changes have ended.

@@ -346,9 +346,9 @@ async fn make_directories(host: &Locked, layout: &HostLayout) -> Result<(), Host
     let server = crate::drivers::control_plane::layout::user(Component::ApiServer);
     let (log, units) = tokio::join!(
         host.make_directory(layout.log(), 0o700, (server, server), true),
-        host.make_directory(UNITS, 0o755, ("", ""), true)
+        host.make_shared_directory(UNITS)
     );
-    log.and(units).map(drop)
+    log.and(units)
 }
 
 /// Splits the files of components into batches that are written one after the other: the files that others refer to come first.

@@ -375,7 +375,7 @@ impl EtcdCluster<'_> {
 async fn make_directories(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
     let (user, units) = tokio::join!(
         host.ensure_user(USER, USER, layout.data_dir()),
-        host.make_directory(UNITS, 0o755, ("", ""), true)
+        host.make_shared_directory(UNITS)
     );
     user.and(units)?;
     for path in layout.data_dirs() {

@@ -8,6 +8,7 @@ pub(super) mod start;
 use std::collections::BTreeSet;
 
 use formats::nginx::checkable;
+use futures_util::future::join_all;
 use host::messages::run_reply::End;
 use host::messages::run_request::Program;
 use host::messages::service_request::Action;
@@ -24,6 +25,7 @@ use super::checks::conflicts::ADDRESS_PROBE_TIME;
 use super::layout::HostLayout;
 use super::observe::HostObservation;
 use crate::drivers::agent_service::remove_program;
+use crate::drivers::batch::{all_ok, put_all};
 use crate::drivers::launches;
 use crate::drivers::load_balancer::observe::launch::RELOAD_IS_DUE;
 use crate::drivers::services::{UNITS, put_stamp, write_unit};
@@ -253,53 +255,31 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
     if let Some(ca) = &wanted.ca {
         host.put(ca.clone()).await?;
     }
-    let (engine, program_path) =
-        (it.layout.engine(), it.layout.program_files().proxy(it.layout.engine()));
-    match engine {
-        Engine::Haproxy => {
-            if !it.observation.facts.serves()
-                && let Some(advice) = confinement::selinux_advice(host).await
-            {
-                return Err(it.failed("set up HAProxy", advice.to_owned()));
-            }
-            check(it, &wanted.config, &program_path, Program::Haproxy, &["-c", "-f"]).await?;
-        }
-        Engine::Nginx => {
-            let content = checkable(&wanted.proxy.text).into_bytes();
-            let config = File { content, ..wanted.config.clone() };
-            check(it, &config, &program_path, Program::Nginx, &["-t", "-c"]).await?;
-        }
-    }
-    // keepalived 2.2.8 and newer reject a file that names a missing script.
-    host.install_agent(&wanted.monitor.program).await?;
-    let is_vrrp_in_use =
-        it.observation.facts.keepalived == Keepalived::Running { is_current: true };
-    if let Some(config) = wanted.vrrp.as_ref().filter(|_| !is_vrrp_in_use) {
-        check(it, config, &it.layout.program_files().vrrp(), Program::Keepalived, &["-t", "-f"])
-            .await?;
-    }
+    let (proxy, vrrp) = tokio::join!(check_proxy(it), check_vrrp(it));
+    proxy.and(vrrp)?;
     let facts = &it.observation.facts;
     if facts.moves_vrrp && facts.keepalived == Keepalived::Stopped {
         // After a reboot, this node would run VRRP on the new network, where it cannot hear a holder that has not moved yet.
         host.service(Action::Disable, &it.layout.keepalived_unit()).await?;
     }
-    for (unit, launched) in &it.observation.launched {
-        launches::put(host, unit, &launched.before_write(wanted.launches[unit].clone())).await?;
-    }
+    let records = it.observation.launched.iter().map(async |(unit, launched)| {
+        launches::put(host, unit, &launched.before_write(wanted.launches[unit].clone())).await
+    });
+    all_ok(join_all(records).await)?;
     for unit in &it.observation.with_edited_config {
         put_stamp(host, unit, RELOAD_IS_DUE).await?;
     }
-    host.make_directory(UNITS, 0o755, ("", ""), true).await?;
-    for file in wanted.files() {
-        if wanted.units.iter().any(|unit| unit.path == file.path) {
-            write_unit(host, file.clone()).await?;
-        } else {
-            host.put(file.clone()).await?;
-        }
+    // The configuration precedes the units, because it proves to a later run that they are ours.
+    for file in [&wanted.config].into_iter().chain(&wanted.vrrp) {
+        host.put(file.clone()).await?;
     }
-    for service in wanted.services() {
-        service.write(host).await?;
-    }
+    host.make_shared_directory(UNITS).await?;
+    let (units, services, needrestart) = tokio::join!(
+        join_all(wanted.units.iter().map(|unit| write_unit(host, unit.clone()))),
+        join_all(wanted.services().map(|service| service.write(host))),
+        put_all(host, wanted.needrestart.iter().cloned().collect())
+    );
+    all_ok(units).and(all_ok(services)).and(needrestart)?;
     if let Some(peers) = &wanted.peers {
         if peers.key.is_empty() {
             return Err(it.failed(
@@ -313,6 +293,37 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
         wanted.monitor.start(host).await?;
     }
     Ok(())
+}
+
+async fn check_proxy(it: &LockedNode) -> Result<(), HostError> {
+    let wanted = &it.observation.wanted;
+    let engine = it.layout.engine();
+    let program_path = it.layout.program_files().proxy(engine);
+    match engine {
+        Engine::Haproxy => {
+            if !it.observation.facts.serves()
+                && let Some(advice) = confinement::selinux_advice(&it.host).await
+            {
+                return Err(it.failed("set up HAProxy", advice.to_owned()));
+            }
+            check(it, &wanted.config, &program_path, Program::Haproxy, &["-c", "-f"]).await
+        }
+        Engine::Nginx => {
+            let content = checkable(&wanted.proxy.text).into_bytes();
+            let config = File { content, ..wanted.config.clone() };
+            check(it, &config, &program_path, Program::Nginx, &["-t", "-c"]).await
+        }
+    }
+}
+
+/// Installs the agent, and validates the configuration of keepalived unless keepalived already runs with it.
+async fn check_vrrp(it: &LockedNode) -> Result<(), HostError> {
+    let wanted = &it.observation.wanted;
+    // keepalived 2.2.8 and newer reject a file that names a missing script.
+    it.host.install_agent(&wanted.monitor.program).await?;
+    let is_in_use = it.observation.facts.keepalived == Keepalived::Running { is_current: true };
+    let Some(config) = wanted.vrrp.as_ref().filter(|_| !is_in_use) else { return Ok(()) };
+    check(it, config, &it.layout.program_files().vrrp(), Program::Keepalived, &["-t", "-f"]).await
 }
 
 /// Validates a configuration with the program's own check, using a temporary file next to the live one.
