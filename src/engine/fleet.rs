@@ -121,6 +121,11 @@ impl Fleet {
         self.hosts.silent_addresses()
     }
 
+    /// Returns those of the silent addresses whose hosts are in `lost_hosts`.
+    pub fn lost_addresses(&self) -> BTreeSet<IpAddr> {
+        self.hosts.lost_addresses()
+    }
+
     /// Locks all reachable hosts. Waits until `by` for the hosts in `awaited`, which may still be booting; the others get one attempt.
     /// An unreachable host is logged and then counts as unobserved.
     ///

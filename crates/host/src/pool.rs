@@ -281,9 +281,18 @@ impl Hosts {
 
     /// Returns the IP addresses of the SSH hosts that currently do not answer.
     pub fn silent_addresses(&self) -> BTreeSet<IpAddr> {
+        self.silent_addresses_where(|_| true)
+    }
+
+    /// Returns those of the [silent addresses](Self::silent_addresses) whose hosts the user has declared lost.
+    pub fn lost_addresses(&self) -> BTreeSet<IpAddr> {
+        self.silent_addresses_where(|slot| slot.is_lost)
+    }
+
+    fn silent_addresses_where(&self, is_wanted: fn(&Slot) -> bool) -> BTreeSet<IpAddr> {
         let all = self.all();
-        let slots = all.values().flat_map(HashMap::values);
-        slots.filter_map(|it| it.try_lock().ok()?.silence.as_ref()?.address).collect()
+        let slots = all.values().flat_map(HashMap::values).filter_map(|it| it.try_lock().ok());
+        slots.filter(|it| is_wanted(it)).filter_map(|it| it.silence.as_ref()?.address).collect()
     }
 
     /// Waits until other tasks have finished connecting to a host, and returns the connection if one is open. Makes no attempt itself.

@@ -23,16 +23,9 @@ pub(in crate::drivers) struct Links(BTreeMap<String, (SocketAddr, Dialled)>);
 impl Links {
     /// Connects with the CA, certificate and key in these files of the host. Without TLS, etcd would log each connection as
     /// rejected. The result is empty if a file is missing, which the check of the certificates reports.
+    ///
+    /// Waits only briefly for the members at the `silent` addresses.
     pub(in crate::drivers) async fn dial(
-        host: &Host,
-        members: &BTreeMap<String, SocketAddr>,
-        files: [String; 3],
-    ) -> Self {
-        Self::dial_within(host, members, files, LIMIT).await
-    }
-
-    /// Connects like [`Links::dial`], but waits only briefly for the members at the `silent` addresses.
-    pub(in crate::drivers) async fn dial_with_silent(
         host: &Host,
         members: &BTreeMap<String, SocketAddr>,
         files: [String; 3],

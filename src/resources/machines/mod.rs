@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use formats::recovery::{Identity, open};
 use futures_util::future::OptionFuture;
+use host::Target;
 use planner::name::List;
 use planner::node_pool::eviction::DrainPolicy;
 use planner::operation::{Refusal, Role};
@@ -51,7 +52,10 @@ impl Resource for Machines {
         Some(format!("with the host {}", addresses.next()?))
     }
 
-    async fn plan(&self, _: &Client, change: &mut Planning<Self>, _: &Context) -> Diagnostics {
+    async fn plan(&self, client: &Client, change: &mut Planning<Self>, _: &Context) -> Diagnostics {
+        if let Some(prior) = &change.prior {
+            expect_lost(client, &prior.state, &change.planned);
+        }
         plan::plan(change)
     }
 
@@ -112,6 +116,20 @@ impl Resource for Machines {
     }
 }
 
+/// Shortens the waits for the machines in `lost_hosts`. Terraform refreshes etcd after this plan, and a refresh gets no configuration.
+fn expect_lost(client: &Client, prior: &MachinesModel, planned: &MachinesModel) {
+    let lost = planned.lost_hosts.or_default();
+    for machine in prior.machines().iter().filter(|machine| lost.contains(&machine.name)) {
+        if let Ok(target) = locate(client, machine) {
+            client.hosts.expect_lost(&target);
+        }
+    }
+}
+
+fn locate(client: &Client, machine: &Machine) -> Result<Target, Unresolved> {
+    target(&machine.host.or_default(), &machine.name, &machine.path(), client, None)
+}
+
 /// Returns an object without orders, so that a later destroy does not follow those of this plan.
 fn stored(state: MachinesModel, diags: Diagnostics) -> Applied<Machines> {
     Applied { state, private: Orders::default(), diags }
@@ -138,10 +156,7 @@ impl Opened {
     fn new(client: &Client, state: &MachinesModel) -> Result<Self, Unresolved> {
         let mut cluster = Cluster::new(Arc::clone(&client.hosts));
         let all = state.machines();
-        let locate = |machine: &Machine| {
-            target(&machine.host.or_default(), &machine.name, &machine.path(), client, None)
-        };
-        let targets = all.iter().map(locate).collect::<Result<Vec<_>, _>>()?;
+        let targets = all.iter().map(|it| locate(client, it)).collect::<Result<Vec<_>, _>>()?;
         // A worker may have the name of another machine in `hosts`, so the two groups are added separately.
         for is_cluster_host in [true, false] {
             let group = all

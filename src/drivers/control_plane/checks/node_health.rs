@@ -123,7 +123,7 @@ impl NodeCheck<'_> {
             services.check(&units[2], || controller(Component::Scheduler)),
             services.check_if_installed(&units[3]),
             self.check_proxy(&services, &units[4], route),
-            Links::dial_with_silent(self.host, &members, files, &self.silent),
+            Links::dial(self.host, &members, files, &self.silent),
             self.expiries(),
             read_journal(self.host, self.name.as_str()),
             self.find_undecryptable(address, credentials)

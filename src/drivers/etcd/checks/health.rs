@@ -1,7 +1,7 @@
 //! The health check of an etcd cluster.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 
 use clients::etcd::AlarmType;
 use clients::etcd::Credentials;
@@ -58,7 +58,8 @@ pub(crate) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> (Healt
     let credentials = credentials.as_ref();
     let HostChecks { results: members, mut health, .. } =
         check_hosts(fleet, access.name.as_str(), by, async |key, host, applied| {
-            Box::pin(check_member(&key, &host, &applied, access, credentials)).await
+            let lost = fleet.lost_addresses();
+            Box::pin(check_member(&key, &host, &applied, access, credentials, &lost)).await
         })
         .await;
     let answers = || members.iter().filter_map(|(key, it)| Some((key, it.answer.as_ref()?)));
@@ -149,6 +150,7 @@ async fn check_member(
     applied: &EtcdRecord,
     access: &Access,
     credentials: Option<&Credentials>,
+    lost: &BTreeSet<IpAddr>,
 ) -> Result<Member, HostError> {
     let (Some(peer_port), Some(quota)) = (applied.peer_port, applied.quota_backend_bytes) else {
         return Err(HostError::Failed {
@@ -185,7 +187,7 @@ async fn check_member(
         services.check_if_installed(&units[1]),
         services.check_if_installed(&units[2]),
         freed_space::read(host, &access.name),
-        Links::dial(host, &peers, files),
+        Links::dial(host, &peers, files, lost),
         first_expiry(host, &leaves)
     );
 
