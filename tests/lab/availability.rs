@@ -1,7 +1,6 @@
 //! What real Kubernetes clients see while an etcd member or a host fails, and during planned work.
 
 mod nodes;
-mod replacements;
 mod service;
 
 use std::fs;

@@ -11,6 +11,7 @@ mod guide;
 mod interrupted;
 mod lifecycle;
 mod member_failures;
+mod removals;
 mod restores;
 mod secrets;
 mod slow_link;
