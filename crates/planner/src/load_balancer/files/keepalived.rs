@@ -72,6 +72,7 @@ pub fn is_other_router(config: &str, desired: &Desired) -> bool {
 ///
 /// A new holder announces the address again after one second, instead of keepalived's default of five. If a firewall blocks the VRRP
 /// packets that the former holder sends, that node can make the last announcement before it yields, and clients would stay with it.
+/// So can a former holder that returns from a pause. The announcement after its advertisement has a delay of its own.
 ///
 /// keepalived locks its memory. On a host that runs out of memory it would otherwise stall for seconds, and announce the address again
 /// after another node has taken it.
@@ -121,6 +122,7 @@ vrrp_instance {name} {{
     priority {priority}
     advert_int {advertisement}
     garp_master_delay 1
+    garp_lower_prio_delay 1
     garp_master_refresh 5
     higher_prio_send_advert
     unicast_src_ip {own}
@@ -227,6 +229,7 @@ vrrp_instance api {
     priority 199
     advert_int 0.30
     garp_master_delay 1
+    garp_lower_prio_delay 1
     garp_master_refresh 5
     higher_prio_send_advert
     unicast_src_ip 10.0.0.12
