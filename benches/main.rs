@@ -20,6 +20,7 @@ mod kubeadm;
 mod large;
 mod operations;
 mod restore;
+mod scale;
 mod secrets;
 mod workers;
 
@@ -27,6 +28,8 @@ mod workers;
 mod backup_host;
 mod chart;
 mod comparison;
+mod cost;
+mod crowd;
 mod etcd_proxy;
 mod floor;
 mod guide;
@@ -75,6 +78,7 @@ fn main() -> ExitCode {
         ["large"] => large::main(),
         ["operations"] => operations::main(),
         ["restore"] => restore::main(),
+        ["scale"] => scale::main(),
         ["secrets"] => secrets::main(),
         ["workers"] => workers::main(),
         // Two benchmarks start this binary again, as a helper process.

@@ -5,17 +5,16 @@
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::process::Command;
-use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::thread;
 
 use harness::lived_in::objects::create_secrets;
 use harness::lived_in::{Kubectl, LivedIn};
-use harness::processes::children;
 use harness::versions::{ETCD, KUBERNETES};
 
 use crate::comparison::{load, numbers};
+use crate::cost::{Cost, measure};
 use crate::floor::machine;
-use crate::report::{Result, median, memory, report};
+use crate::report::{Result, median, report};
 use crate::stack::new_environment;
 
 const SECRET_BYTES: usize = 1024;
@@ -25,15 +24,6 @@ const CREATORS: usize = 4;
 
 /// The number of plans, and of runs of `status`, that are measured.
 const RUNS: usize = 5;
-
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The cost of a command.
-struct Cost {
-    seconds: f64,
-    /// The peak memory of its largest provider process.
-    megabytes: f64,
-}
 
 pub(crate) fn main() -> Result<()> {
     let mut table = format!(
@@ -84,33 +74,7 @@ fn measure_median(command: impl Fn() -> Command) -> Result<Cost> {
     let all = (0..RUNS).map(|_| measure(command())).collect::<Result<Vec<_>>>()?;
     Ok(Cost {
         seconds: median(all.iter().map(|it| it.seconds)),
+        processor: median(all.iter().map(|it| it.processor)),
         megabytes: median(all.iter().map(|it| it.megabytes)),
     })
-}
-
-/// Runs a command that must succeed.
-fn measure(mut command: Command) -> Result<Cost> {
-    let log = tempfile::NamedTempFile::new()?;
-    command.stdout(log.as_file().try_clone()?).stderr(log.as_file().try_clone()?);
-    let (began, mut child, mut megabytes) = (Instant::now(), command.spawn()?, 0.0_f64);
-    while child.try_wait()?.is_none() {
-        // The provider is the command itself, or a child of the engine.
-        for process in children(child.id()).into_iter().chain([child.id()]) {
-            megabytes = megabytes.max(peak_of_provider(process).unwrap_or_default());
-        }
-        thread::sleep(SAMPLE_INTERVAL);
-    }
-    if !child.wait()?.success() {
-        return Err(format!("{command:?} failed:\n{}", fs::read_to_string(log.path())?).into());
-    }
-    Ok(Cost { seconds: began.elapsed().as_secs_f64(), megabytes })
-}
-
-/// Returns the peak megabytes of a process, unless it is no provider or has exited.
-fn peak_of_provider(process: u32) -> Option<f64> {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    if !status.starts_with("Name:\tterraform-provi") {
-        return None;
-    }
-    memory(&status, "VmHWM").ok()
 }

@@ -136,20 +136,24 @@ impl Cluster {
         host: usize,
         arguments: &[&str],
     ) -> Result<String, String> {
-        let keys = self.lab.hosts[host].root().join(format!("etc/etcd-{cluster}"));
-        let output = Command::new(self.programs.join("etcdctl"))
-            .args(["--command-timeout=8s", "--dial-timeout=3s"])
-            .arg(format!("--endpoints=https://{}:2379", self.lab.address(host)))
-            .arg(format!("--cacert={}", keys.join("ca.crt").display()))
-            .arg(format!("--cert={}", keys.join("server.crt").display()))
-            .arg(format!("--key={}", keys.join("server.key").display()))
-            .args(arguments)
-            .output()
-            .unwrap();
+        let output = self.etcdctl_command(cluster, host).args(arguments).output().unwrap();
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned());
         }
         Err(String::from_utf8_lossy(&output.stderr).into_owned())
+    }
+
+    /// Returns `etcdctl` for the member of `cluster` on a host, with that member's credentials.
+    pub fn etcdctl_command(&self, cluster: &str, host: usize) -> Command {
+        let keys = self.lab.hosts[host].root().join(format!("etc/etcd-{cluster}"));
+        let mut command = Command::new(self.programs.join("etcdctl"));
+        command
+            .args(["--command-timeout=8s", "--dial-timeout=3s"])
+            .arg(format!("--endpoints=https://{}:2379", self.lab.address(host)))
+            .arg(format!("--cacert={}", keys.join("ca.crt").display()))
+            .arg(format!("--cert={}", keys.join("server.crt").display()))
+            .arg(format!("--key={}", keys.join("server.key").display()));
+        command
     }
 
     /// Returns the member list that the member on this host reports: each name, with true for a learner.
