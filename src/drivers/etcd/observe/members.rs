@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use clients::etcd::{AlarmMember, Api, CallError, Credentials, Members, StatusResponse};
-use futures_util::FutureExt as _;
 use host::{Host, HostError, HostName};
 use planner::etcd::{Hashes, MemberId, Status, Storage};
 use tokio::time::timeout;
@@ -204,14 +203,11 @@ pub(crate) async fn ask(api: Api, process: u32, was_leaderless: bool) -> Option<
         api,
     };
     if !reported.is_learner && (answer.has_leader || !was_leaderless) {
-        let list = async { timeout(OBSERVATION_LIMIT, answer.api.members()).await.ok()?.ok() };
-        let alarms = async { timeout(OBSERVATION_LIMIT, answer.api.alarms()).await.ok()?.ok() };
-        // Both requests take one round trip. Without the list, the alarms are not awaited.
-        let both = tokio::try_join!(list.map(|it| it.ok_or(())), alarms.map(Ok));
-        if let Ok((members, alarms)) = both {
-            answer.members = Some(members);
-            answer.serves = true;
-            answer.alarms = alarms?;
+        let list = timeout(OBSERVATION_LIMIT, answer.api.members()).await;
+        answer.members = list.ok().and_then(Result::ok);
+        answer.serves = answer.members.is_some();
+        if answer.serves {
+            answer.alarms = timeout(OBSERVATION_LIMIT, answer.api.alarms()).await.ok()?.ok()?;
         }
     }
     Some(answer)
