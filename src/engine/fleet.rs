@@ -121,7 +121,7 @@ impl Fleet {
         self.hosts.silent_addresses()
     }
 
-    /// Returns those of the silent addresses whose hosts are in `lost_hosts`.
+    /// Returns the IP addresses of the hosts that are in `lost_hosts` and currently do not answer.
     pub fn lost_addresses(&self) -> BTreeSet<IpAddr> {
         self.hosts.lost_addresses()
     }

@@ -321,8 +321,10 @@ async fn check_vrrp(it: &LockedNode) -> Result<(), HostError> {
     let wanted = &it.observation.wanted;
     // keepalived 2.2.8 and newer reject a file that names a missing script.
     it.host.install_agent(&wanted.monitor.program).await?;
-    let is_in_use = it.observation.facts.keepalived == Keepalived::Running { is_current: true };
-    let Some(config) = wanted.vrrp.as_ref().filter(|_| !is_in_use) else { return Ok(()) };
+    if it.observation.facts.keepalived == (Keepalived::Running { is_current: true }) {
+        return Ok(());
+    }
+    let Some(config) = &wanted.vrrp else { return Ok(()) };
     check(it, config, &it.layout.program_files().vrrp(), Program::Keepalived, &["-t", "-f"]).await
 }
 

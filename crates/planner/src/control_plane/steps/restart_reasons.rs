@@ -89,7 +89,7 @@ const SETTINGS: &[(&str, CopySetting)] = &[
     }),
 ];
 
-/// Returns the keyring of a node that has this spec, without its keys.
+/// Returns an empty keyring that tells only whether an apply of `spec` has given the node separate signer files.
 fn keyring_after(spec: &Desired) -> Keyring {
     Keyring { has_signer: spec.manages_ca, ..Keyring::default() }
 }

@@ -72,7 +72,7 @@ pub fn is_other_router(config: &str, desired: &Desired) -> bool {
 ///
 /// A new holder announces the address again after one second, instead of keepalived's default of five. If a firewall blocks the VRRP
 /// packets that the former holder sends, that node can make the last announcement before it yields, and clients would stay with it.
-/// So can a former holder that returns from a pause. The announcement after its advertisement has a delay of its own.
+/// A former holder that returns from a pause can do the same. `garp_lower_prio_delay` sets the delay for that case.
 ///
 /// keepalived locks its memory. On a host that runs out of memory it would otherwise stall for seconds, and announce the address again
 /// after another node has taken it.

@@ -70,7 +70,8 @@ async fn keeps_signer_when_ca_is_removed_after_rotation() {
 
 #[tokio::test(start_paused = true)]
 async fn lists_nodes_and_pods_once_and_only_during_rotation() {
-    let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
+    let machines = Machines::with_etcd(&HOSTS);
+    let mut engine = new_engine();
     for (generation, expected) in [(1, &[][..]), (2, &["/api/v1/nodes", "/api/v1/pods"])] {
         let config = spec("a1 b2 c3", &json!({"rotations": {"ca": generation}}));
         engine.apply(&machines, Some(&config)).await.unwrap();
